@@ -7,8 +7,9 @@ import (
 )
 
 // The cluster chooses its managers automatically until an operator takes over (State.AutoManagers). It replaces a
-// manager that is gone, drained or unable to store its log. Only one vote changes at a time, and only if a majority of
-// the resulting managers is alive.
+// manager that is gone, drained, shutting down or unable to store its log. Only one vote changes at a time, and only if
+// a majority of the resulting managers is alive. A vote without a successor stays with its host, so the shutdown of a
+// site never reduces the number of managers.
 const (
 	defaultManagers      = 3
 	largeClusterManagers = 5 // for a cluster with at least largeClusterHosts hosts
@@ -50,31 +51,77 @@ type electorate struct {
 	voters, candidates []string
 	alive              int    // the number of live voters that can store their logs
 	diskless           string // a voter that should be replaced because of its state disk, if any
-	gone, drained      string // a voter that is gone, and one that is drained, if any
+	gone               string // a voter that is not expected back in time, if any
+	retiring           Node   // the live voter that should be replaced first because of planned work, if any
+	standIn            string // a host that is shutting down, but could still get a vote, if any
 }
 
 func (d *decider) electorate() (e electorate) {
 	e.voters = d.state.Voters()
+	var unavailable []string
 	for _, name := range e.voters {
 		switch {
 		case d.lostStateDisk(name):
 			e.diskless = name
 		case slices.Contains(d.view.Alive, name) && d.state.StoresLog(name):
 			e.alive++
-			if d.state.Nodes[name].Drained {
-				e.drained = name
-			}
+			e.retiring = d.retiresFirst(d.state.Nodes[name], e.retiring)
 		case d.view.Gone != nil && d.view.Gone(name):
 			e.gone = name
+		default:
+			unavailable = append(unavailable, name)
+		}
+	}
+	for _, name := range unavailable {
+		// The cluster does not wait for this voter if another one is shutting down, or if it already has a successor.
+		replaced := d.state.Nodes[name].Leaving && len(e.voters)%2 == 0
+		switch {
+		case !e.retiring.Leaving && !replaced:
+		case d.isDown(name):
+			e.gone = name
+		case !d.state.StoresLog(name):
+			e.diskless = name
 		}
 	}
 	for _, name := range d.state.Hosts() {
 		lives := d.view.alive(name) && !d.view.processGone(name) && d.state.StoresLog(name)
-		if lives && d.state.Nodes[name].Usable() && !slices.Contains(e.voters, name) {
+		switch n := d.state.Nodes[name]; {
+		case !lives || n.Drained || n.Restarting || slices.Contains(e.voters, name):
+		case n.Leaving:
+			e.standIn = name
+		default:
 			e.candidates = append(e.candidates, name)
 		}
 	}
 	return e
+}
+
+func (d *decider) isDown(node string) bool {
+	if d.view.Dead == nil {
+		return false
+	}
+	dead, _ := d.view.Dead(node)
+	return dead
+}
+
+// retiresFirst returns the more urgent of two live voters, or other if n stays. A shutdown is more urgent than a drain.
+// The leader comes last, because it must transfer its leadership first.
+func (d *decider) retiresFirst(n, other Node) Node {
+	n.Leaving = n.Leaving && !d.view.processGone(n.Name) // The host is back, and its daemon has yet to register.
+	switch {
+	case !n.Leaving && !n.Drained:
+	case other.Name == "", n.Leaving && !other.Leaving, n.Leaving == other.Leaving && n.Name != d.view.Self:
+		return n
+	}
+	return other
+}
+
+// AwaitsVoteChange reports whether the host v.Self is drained or shutting down, and should keep its daemon running
+// because the leader is about to change the managers. The change may need this host even if it keeps or has no vote.
+func AwaitsVoteChange(s State, v View) bool {
+	self := s.Nodes[v.Self]
+	v.Self = "" // Whichever node leads can transfer its leadership.
+	return s.AutoManagers && (self.Leaving || self.Drained) && (&decider{state: s, view: v}).nextVote().Kind != ""
 }
 
 // lostStateDisk reports whether a node's state disk has a fault that is unlikely to end soon.
@@ -91,11 +138,16 @@ func (d *decider) lostStateDisk(node string) bool {
 //     removed afterwards.
 //   - While a manager is unreachable, the only change is to remove one that is gone. The unreachable manager would miss
 //     any other change, and may be needed for the next election.
+//   - If a successor shuts down before it has its vote, it still gets that vote. Two managers would both be needed for
+//     the next start.
 //   - An even number of managers tolerates no more failures than one fewer, so it lasts only until the next change.
 func (d *decider) nextVote() (c Command) {
 	e := d.electorate()
 	total, even := len(e.voters), len(e.voters)%2 == 0
-	want := d.state.ManagersWanted()
+	want, retiring := d.state.ManagersWanted(), "drained"
+	if e.retiring.Leaving {
+		retiring = "shutting down"
+	}
 	add := func(why string) Command {
 		return Command{Kind: ManagerAdded, Node: &Node{Name: e.candidates[0]}, Cause: why}
 	}
@@ -113,10 +165,12 @@ func (d *decider) nextVote() (c Command) {
 	case e.alive < total:
 	case total < want && (spare && even || len(e.candidates) > 1):
 		return add(fmt.Sprintf("the cluster has %d hosts, and %d managers are enough", len(d.state.Hosts()), want))
-	case e.drained != "" && even:
-		return remove(e.drained, e.alive-1, e.drained+" is drained")
-	case e.drained != "" && spare:
-		return add("in place of " + e.drained + ", which is drained")
+	case total < want && even && e.retiring.Leaving && e.standIn != "":
+		return Command{Kind: ManagerAdded, Node: &Node{Name: e.standIn}, Cause: "the next start must not depend on one manager"}
+	case e.retiring.Name != "" && even:
+		return remove(e.retiring.Name, e.alive-1, e.retiring.Name+" is "+retiring)
+	case e.retiring.Name != "" && spare:
+		return add("in place of " + e.retiring.Name + ", which is " + retiring)
 	case even && total > want:
 		return remove(e.surplusVoter(d), e.alive-1, "an odd number of managers is enough")
 	}

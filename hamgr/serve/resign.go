@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -13,6 +14,8 @@ const (
 	commitSpreadTime = 150 * time.Millisecond
 	// resignTimeout limits Resign.
 	resignTimeout = time.Second
+	// successorTimeout limits AwaitSuccessor. It allows for the replacement of all managers, one after the other.
+	successorTimeout = 10 * time.Second
 )
 
 // awaitStop waits until request or running ends, and returns the cause of request. A witness resigns in between. A host
@@ -49,4 +52,19 @@ func (n *Node) Resign(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// AwaitSuccessor waits while this host is drained or shutting down, and the leader is replacing such managers.
+func (n *Node) AwaitSuccessor(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+	defer cancel()
+	for {
+		// This comes first, because the host's own drain may just have been committed.
+		if err := wait.Sleep(ctx, commitSpreadTime); err != nil {
+			return err
+		}
+		if !core.AwaitsVoteChange(n.State(), n.view()) {
+			return nil
+		}
+	}
 }

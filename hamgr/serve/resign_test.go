@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -72,4 +73,43 @@ func TestWitnessPassesTheLeadershipOnBeforeItStops(t *testing.T) {
 		w1.stop()
 		return !leads.Load()
 	})
+}
+
+// The first two hosts leave for work on their rack. The third follows, and then the site starts without it.
+func TestVotesSurviveTheShutdownOfOneHostAfterTheOther(t *testing.T) {
+	s, h1 := newSite(t)
+	h2, h3 := s.join(h1, "h2").start(), s.join(h1, "h3").start()
+	h1.awaitManagers("h1 h2 h3")
+	h4, h5 := s.join(h1, "h4").start(), s.join(h1, "h5").start()
+	shutDown := func(m *testNode) {
+		check.Until(t, m.cfg.Node+" hears the spare hosts", func() bool {
+			alive := m.view().Alive
+			return slices.Contains(alive, "h4") && slices.Contains(alive, "h5")
+		})
+		m.do(http.MethodPost, "/v1/nodes/"+m.cfg.Node+"/drain", apiv1.DrainRequest{UntilRestart: true})
+		check.Until(t, m.cfg.Node+" may stop", func() bool {
+			return m.State().Nodes[m.cfg.Node].Leaving && m.AwaitSuccessor(t.Context()) == nil
+		})
+		m.stop()
+	}
+	for _, m := range []*testNode{h1, h2} {
+		shutDown(m)
+		if voters := m.State().Voters(); len(voters) != 3 || slices.Contains(voters, m.cfg.Node) {
+			t.Fatalf("%s has stopped with the managers %v, want three others", m.cfg.Node, voters)
+		}
+	}
+	shutDown(h3)
+	h4.awaitManagers("h3 h4 h5")
+	h4.stop()
+	h5.stop()
+
+	for _, m := range []*testNode{h1, h4, h5} {
+		m.launch()
+	}
+	h1.awaitManagers("h3 h4 h5")
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := h1.AwaitSuccessor(canceled); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want an interrupted wait", err)
+	}
 }

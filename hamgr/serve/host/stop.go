@@ -40,6 +40,7 @@ func (s Service) Run(ctx context.Context, cfg config.Config, version string) err
 type stoppable interface {
 	PrepareRestart(context.Context) error
 	Resign(context.Context) error
+	AwaitSuccessor(context.Context) error
 	RunsGuests() bool
 	LostLibvirt() bool
 	HoldsLastCopy() bool
@@ -76,6 +77,11 @@ func (s Service) supervise(ctx context.Context, log *slog.Logger, started <-chan
 	}
 	if err := d.Resign(running); err != nil {
 		log.Info("the other managers will have to elect a leader", "err", err)
+	}
+	if !restarts {
+		if err := d.AwaitSuccessor(running); err != nil {
+			log.Warn("stopping before the managers have been replaced; see hamgr manager list", "err", err)
+		}
 	}
 	guestsWait := restarts || d.RunsGuests()
 	stop()

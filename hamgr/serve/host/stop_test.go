@@ -28,6 +28,7 @@ func (d *stoppingDaemon) step(ctx context.Context, name string) error {
 
 func (d *stoppingDaemon) PrepareRestart(ctx context.Context) error { return d.step(ctx, "prepare") }
 func (d *stoppingDaemon) Resign(ctx context.Context) error         { return d.step(ctx, "resign") }
+func (d *stoppingDaemon) AwaitSuccessor(ctx context.Context) error { return d.step(ctx, "await") }
 func (d *stoppingDaemon) RunsGuests() bool                         { return d.guests }
 func (d *stoppingDaemon) LostLibvirt() bool                        { return d.noLibvirt }
 func (d *stoppingDaemon) HoldsLastCopy() bool                      { return d.lastCopy }
@@ -39,13 +40,13 @@ func TestStoppingDaemonDoesNotKeepGuestsWaiting(t *testing.T) {
 		want   time.Duration
 		steps  string
 	}{
-		"no guests":       {stoppingDaemon{}, cleanup, "resign"},
-		"silent guests":   {stoppingDaemon{guests: true}, cleanupTimeout, "resign"},
-		"libvirt is down": {stoppingDaemon{noLibvirt: true}, cleanupPollInterval, "resign"},
+		"no guests":       {stoppingDaemon{}, cleanup, "resign await"},
+		"silent guests":   {stoppingDaemon{guests: true}, cleanupTimeout, "resign await"},
+		"libvirt is down": {stoppingDaemon{noLibvirt: true}, cleanupPollInterval, "resign await"},
 		"a restart":       {stoppingDaemon{restarts: true}, cleanupTimeout, "prepare resign"},
 		"an early stop":   {stoppingDaemon{restarts: true, starting: true}, cleanup, ""},
-		"a restore":       {stoppingDaemon{guests: true, noLibvirt: true, lastCopy: true}, cleanup, "resign"},
-		"a host shutdown": {stoppingDaemon{guests: true, hostStops: true}, cleanup, "resign"},
+		"a restore":       {stoppingDaemon{guests: true, noLibvirt: true, lastCopy: true}, cleanup, "resign await"},
+		"a host shutdown": {stoppingDaemon{guests: true, hostStops: true}, cleanup, "resign await"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d, started := &c.daemon, make(chan stoppable, 1)
@@ -91,6 +92,7 @@ func TestDaemonThatFailsIsCanceledWithoutAStopRequest(t *testing.T) {
 type preparedDaemon struct{ stoppingDaemon }
 
 func (*preparedDaemon) PrepareRestart(context.Context) error { return nil }
+func (*preparedDaemon) AwaitSuccessor(context.Context) error { return nil }
 func (*preparedDaemon) Resign(context.Context) error         { return nil }
 
 func TestStopAsksAboutAHostShutdownOnlyWhenItMatters(t *testing.T) {
