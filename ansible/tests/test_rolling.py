@@ -1,13 +1,14 @@
 """Tests the planning of a rolling reboot. Run it with python3, or through go test ./test/install."""
 
 import itertools
+import json
 import pathlib
 import re
 import sys
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "plugins" / "filter"))
-from rolling import reboot_consent_flags, reboot_drain_flags, reboot_plan, reboot_returns, reboot_step  # noqa: E402
+from rolling import reboot_broken_rules, reboot_consent_flags, reboot_drain_flags, reboot_plan, reboot_returns, reboot_step  # noqa: E402
 
 OLD, NEW = "10.0.2", "10.0.13"
 
@@ -102,6 +103,12 @@ class Drain(unittest.TestCase):
         self.assertEqual(reboot_drain_flags({"plan": self.PLAN, "consent": {}}, False), ["--allow-no-replica=large"])
         self.assertEqual(reboot_drain_flags({"plan": self.PLAN[:1], "consent": {}}, False), [])
         self.assertEqual(reboot_drain_flags({"plan": self.PLAN, "consent": {}}, True), ["--until-restart"])
+
+    def test_broken_rules_are_named(self):
+        plan = [{"domain": "web", "breaks": [{"option": "prefer", "effect": "it will leave h1"}]}, {"domain": "db"}]
+        self.assertEqual(reboot_broken_rules({"rc": 0, "stdout": json.dumps({"plan": plan})}), ["web: it will leave h1"])
+        self.assertEqual(reboot_broken_rules({"rc": 0, "stdout": "{}"}), [])
+        self.assertEqual(reboot_broken_rules({"rc": 5, "stderr": "no leader"}), ["cannot be predicted: no leader"])
 
     def test_older_hosts_get_only_their_own_flags(self):
         self.assertEqual(reboot_drain_flags({"plan": self.PLAN}, False), ["--until-restart", "--wait"])

@@ -25,7 +25,7 @@ var typeOf = map[problem.Kind]string{
 // notices returns the alarms for the cluster's problems, by ID.
 func notices(s core.State, f problem.Facts) map[string]Notice {
 	out := map[string]Notice{}
-	for _, p := range problem.OfCluster(s, f) {
+	for _, p := range problem.OfCluster(s.WithoutRemovedHosts(), f) {
 		guest := s.Protections[p.Guest]
 		n := Notice{
 			Type: typeOf[p.Kind], Stage: Begins, Host: p.Host, Guest: p.Guest, Cause: p.Cause, Index: s.Index,

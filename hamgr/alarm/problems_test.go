@@ -282,3 +282,16 @@ func TestNetworkAlarm(t *testing.T) {
 	faults = nil
 	expect("both are", "")
 }
+
+func TestDuplicateOnARemovedHostRaisesNoAlarm(t *testing.T) {
+	for host, want := range map[string]int{"h2": 1, "h9": 0} {
+		p := core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h1", Phase: core.Protected}}
+		p.Copies = []string{host}
+		s := core.State{
+			Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}}, Protections: map[string]core.Protection{"web1": p},
+		}
+		if got := found(s); len(got) != want {
+			t.Errorf("%s: got the alarms %v, want %d", host, got, want)
+		}
+	}
+}

@@ -43,6 +43,7 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work) ([]core.GuestPlan, e
 	if err != nil {
 		return nil, err
 	}
+	st = st.WithoutRemovedHosts()
 	w := &planning{
 		Work: q, st: st, view: s.View(), status: s.ownStatus(), syncs: lastSyncs(st),
 		guests: map[string]apiv1.ProtectionStatus{}, previews: map[string]preview{},
@@ -80,6 +81,7 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work) ([]core.GuestPlan, e
 		w.addReboot(&plans[i])
 		w.addCosts(&plans[i])
 	}
+	core.AddBrokenStartOrder(st, plans)
 	return plans, nil
 }
 

@@ -295,3 +295,34 @@ func TestOnlyAGuestThatLeavesIsRebooted(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanNamesBrokenRules(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Mode: core.ModeRestart, Prefer: "h1"}, "db1", "web1")
+	w.nodes["h1"].agent.preview.Reboot = "it has a VMDK image"
+	w.must(t, core.Command{Kind: core.Change, Domain: "web1", Generation: 1, Options: &core.Options{After: &[]string{"db1"}}})
+	got := w.plan(t, apiv1.Work{Move: "db1"})[0].Breaks
+	if len(got) != 2 || got[0].Option != "prefer" || got[1].Option != "after" {
+		t.Errorf("got %+v, want the preferred host and the start order", got)
+	}
+}
+
+func TestRemovedHostIsNoLongerPreferred(t *testing.T) {
+	w := newPlanWorld(t, core.Order{Prefer: "h4", Home: "h2", Mode: core.ModeRestart}, "web1")
+	w.nodes["h1"].agent.preview.Reboot = "it has a VMDK image"
+	w.must(t, core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: "h4", ID: "h4", Addr: "h4", RunID: core.NewRunID("h4")}})
+	guest := func() apiv1.ProtectionStatus {
+		s, err := w.client("h1").Status(t.Context())
+		check.Must(t, err)
+		return s.Protections[0]
+	}
+	if p := guest(); p.Prefer != "h4" || p.PreferRemoved != "" {
+		t.Errorf("got the preference %q and the removed one %q, want h4 and none", p.Prefer, p.PreferRemoved)
+	}
+	w.must(t, core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: "h4"}})
+	if p := guest(); p.Prefer != "" || p.PreferRemoved != "h4" {
+		t.Errorf("got the preference %q and the removed one %q, want none and h4", p.Prefer, p.PreferRemoved)
+	}
+	if got := w.plan(t, apiv1.Work{Balance: true}); len(got) != 1 || got[0].To != "h2" || got[0].Stays != "" {
+		t.Errorf("got %+v, want a move to the default preference, h2", got)
+	}
+}

@@ -38,7 +38,8 @@ func (s *Server) ownStatus() apiv1.Status { return s.collectStatus(true) }
 func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	leader, _ := s.Cluster.Leader()
 	index, stale := s.Cluster.State().Index, s.stale()
-	st := s.lastKnown().WithoutRemovedReplicas()
+	stored := s.lastKnown()
+	st := stored.WithoutRemovedHosts()
 	out := apiv1.Status{
 		Node: s.Node, Stale: stale, EventsSince: st.EventsSince(), Parts: st.Parts,
 		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
@@ -62,6 +63,9 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
 		p := apiv1.ProtectionStatus{Protection: st.Protections[name]}
+		if p.Prefer == "" {
+			p.PreferRemoved = stored.Protections[name].Prefer
+		}
 		if p.Phase == core.Solo {
 			p.Reason = st.Because(p.Protection)
 		}

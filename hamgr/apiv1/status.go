@@ -55,6 +55,8 @@ type ProtectionStatus struct {
 	Wait core.Wait `json:"wait,omitzero"`
 	// OutdatedQEMU is set if the guest runs an older QEMU than one that is installed. It says how to update the guest.
 	OutdatedQEMU string `json:"outdated_qemu,omitempty"`
+	// PreferRemoved is the value of --prefer if that host has been removed. It has no effect until the host joins again.
+	PreferRemoved string `json:"prefer_removed,omitempty"`
 }
 
 // Status is the cluster as one node sees it.

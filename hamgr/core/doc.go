@@ -24,7 +24,7 @@
 //	partial failures  part*.go, fitness*.go, probation.go, rescue.go
 //	explanations      explain.go, waiting.go, forecast*.go, limit*.go
 //	daemon restarts   daemonrestart.go
-//	membership        members.go, voters.go, certificates.go
+//	membership        members.go, voters.go, certificates.go, removedhosts.go
 //	saved states      restore*.go
 //	scale groups      scale*.go
 //

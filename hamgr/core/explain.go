@@ -50,7 +50,7 @@ type Unfit struct {
 
 // Explain explains one protection, as the leader sees it. Errors: ErrUnknownDomain.
 func Explain(s State, v View, domain string) (Explanation, error) {
-	s = s.WithoutRemovedReplicas()
+	s = s.WithoutRemovedHosts()
 	p, ok := s.Protections[domain]
 	if !ok {
 		return Explanation{}, fmt.Errorf("%w: %q", ErrUnknownDomain, domain)

@@ -22,6 +22,8 @@ type GuestPlan struct {
 	NoReplica string `json:"no_replica,omitempty"`
 	// Copies are the seeds and the syncs, in order.
 	Copies []PlannedCopy `json:"copies,omitempty"`
+	// Breaks lists the owner's rules that will not hold. The API adds those that a reboot breaks.
+	Breaks []BrokenRule `json:"breaks,omitempty"`
 
 	// The API adds these from the hosts' measurements.
 	Reboot         string `json:"reboot,omitempty"`     // why the guest is rebooted instead of migrated
@@ -53,11 +55,13 @@ type Planner struct {
 	inUse   map[string]memory // the memory that guests and complete replicas take on each host
 	settled bool              // the work that was pending at the start is done
 	plans   map[string]*GuestPlan
+	starts  map[string]planStart // for each of plans
 }
 
 // NewPlanner returns a planner that starts from s and v, and changes neither.
 func NewPlanner(s State, v View) *Planner {
 	m := &Planner{free: maps.Clone(v.MemoryFree), inUse: map[string]memory{}, plans: map[string]*GuestPlan{}}
+	m.starts = map[string]planStart{}
 	s.Protections, v.MemoryFree = maps.Clone(s.Protections), maps.Clone(v.MemoryFree)
 	for name, p := range s.Protections {
 		p.Since = time.Time{}     // No time passes in a plan, so no guest may wait for that.
@@ -88,9 +92,9 @@ func NewPlanner(s State, v View) *Planner {
 // Leaving and NoSeed. If the host is already drained, the plan includes what was accepted for that drain.
 func (m *Planner) Drain(host Node) (plans []GuestPlan) {
 	s := m.leader.state
-	for name, p := range s.Protections {
+	for _, p := range s.Protections {
 		if p.Phase != Off && p.Phase != Lost && (p.Primary == host.Name || p.Backup == host.Name) {
-			m.plans[name] = &GuestPlan{Domain: name, From: p.Primary}
+			m.begin(p)
 		}
 	}
 
@@ -114,7 +118,7 @@ func (m *Planner) Drain(host Node) (plans []GuestPlan) {
 // Move predicts the move of a protected guest to a host.
 func (m *Planner) Move(guest, to string, noSeed bool) GuestPlan {
 	p := m.guest(guest)
-	m.plans[guest] = &GuestPlan{Domain: guest, From: p.Primary}
+	m.begin(p)
 	why := m.whyNotMove(p, to)
 	if why == "" {
 		m.apply(m.leader.state.MoveCommand(p, to, noSeed))
@@ -122,6 +126,10 @@ func (m *Planner) Move(guest, to string, noSeed bool) GuestPlan {
 			m.settle()
 		}
 		m.complete(guest)
+		// The leader also moves a replica of the same anti-affinity group away from the guest's new host, if it can.
+		if other := m.leader.placement.groups.other(p, "", to); other != "" {
+			m.complete(other)
+		}
 	}
 
 	plan := m.outcome(guest)
@@ -129,6 +137,12 @@ func (m *Planner) Move(guest, to string, noSeed bool) GuestPlan {
 		plan.To, plan.Stays = to, cmp.Or(why, m.waitsFor(m.guest(guest)))
 	}
 	return plan
+}
+
+// begin starts the plan of a guest.
+func (m *Planner) begin(p Protection) {
+	m.plans[p.Domain] = &GuestPlan{Domain: p.Domain, From: p.Primary}
+	m.starts[p.Domain] = planStart{p, m.leader.placement.groups.describe(p)}
 }
 
 func (m *Planner) guest(name string) Protection { return m.leader.state.Protections[name] }
@@ -155,7 +169,7 @@ func (m *Planner) whyNotMove(p Protection, to string) string {
 
 func (m *Planner) outcome(guest string) GuestPlan {
 	plan, p := *m.plans[guest], m.guest(guest)
-	plan.To, plan.Backup = p.Primary, p.Backup
+	plan.To, plan.Backup, plan.Breaks = p.Primary, p.Backup, m.brokenRules(m.starts[guest], p)
 	if p.Phase == Solo {
 		plan.NoReplica = m.waitsFor(p)
 	}

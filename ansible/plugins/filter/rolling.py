@@ -6,6 +6,7 @@ host therefore has no backup host. These filters keep guests on the old version 
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass
 
@@ -191,6 +192,14 @@ def reboot_drain_flags(first, solo):
     return ["--until-restart", "--wait"] if staying else []
 
 
+def reboot_broken_rules(dry_run):
+    """Describes the guests' rules that a drain would break, given the registered result of its dry run."""
+    if dry_run["rc"] != 0:
+        return ["cannot be predicted: " + dry_run["stderr"]]
+    plan = json.loads(dry_run["stdout"]).get("plan") or []
+    return [f"{guest['domain']}: {rule['effect']}" for guest in plan for rule in guest.get("breaks") or []]
+
+
 def reboot_consent_flags(shown):
     """Returns the flags that limit a drain to the harm that a dry run has announced."""
     if "consent" not in shown:
@@ -205,4 +214,5 @@ class FilterModule:
     """The filters."""
 
     def filters(self):
-        return {f.__name__: f for f in (reboot_plan, reboot_step, reboot_returns, reboot_drain_flags, reboot_consent_flags)}
+        drains = (reboot_drain_flags, reboot_consent_flags, reboot_broken_rules)
+        return {f.__name__: f for f in (reboot_plan, reboot_step, reboot_returns, *drains)}

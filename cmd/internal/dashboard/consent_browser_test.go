@@ -34,6 +34,14 @@ func consentsToADrain(t *testing.T, open opener) {
 	})
 }
 
+func seesBrokenRules(t *testing.T, open opener) {
+	c := newCluster(3)
+	c.protect("web1", "h1", "h2", func(p *core.Protection) { p.Prefer = "h1" })
+	x := open(c, desk, "#guest/web1")
+	x.click("#move")
+	x.untilText("dialog .progress", "web1: it will leave its preferred host h1.")
+}
+
 func movesWithoutAPlan(t *testing.T, open opener) {
 	for upgraded, warning := range map[bool]string{
 		true:  "A guest waits if it would be rebooted",

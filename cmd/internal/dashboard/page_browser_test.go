@@ -63,6 +63,7 @@ func TestPage(t *testing.T) {
 		"protect, empty a host, use it":  protectsAndDrains,
 		"a drain carries its consent":    consentsToADrain,
 		"a move without a plan":          movesWithoutAPlan,
+		"a plan names broken rules":      seesBrokenRules,
 		"500 guests":                     seesMany,
 		"the connection is lost":         losesConnection,
 		"on a phone":                     readsOnPhone,

@@ -48,6 +48,9 @@ func (f File) Plan(s apiv1.Status, prune bool) (steps []Step, others []string, e
 		default:
 			others = append(others, p.Domain)
 		}
+		if f.Guests[p.Domain].Prefer != "" { // The file may still name a host that has been removed.
+			p.Prefer = cmp.Or(p.Prefer, p.PreferRemoved)
+		}
 		remaining[p.Domain] = p.Protection
 	}
 	sorted, err := core.StartOrder(f.names(), func(guest string) []string {

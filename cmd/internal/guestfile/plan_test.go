@@ -64,3 +64,17 @@ func TestPlan(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestFileMayStillPreferARemovedHost(t *testing.T) {
+	s := site()
+	s.Protections[0].PreferRemoved = "h9"
+	for _, options := range []string{"{prefer: h9}", "{}"} {
+		f, err := Read(strings.NewReader("guests:\n  db1: " + options))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if steps, _, err := f.Plan(s, false); err != nil || len(steps) > 0 {
+			t.Errorf("%s: got %+v and %v, want no change", options, steps, err)
+		}
+	}
+}

@@ -3,6 +3,21 @@
 - name: Find out what the host needs
   ansible.builtin.import_tasks: needs.yml
 
+# This only informs, so it cannot stop the playbook. Each host's drain is planned again when it is due.
+- name: Ask the leader which of the guests' rules a drain would break
+  ansible.builtin.command: "hamgr drain --dry-run {{ '--until-restart' if hamgr_reboot_solo | bool else '' }} -o json"
+  register: hamgr_first_drain
+  when: hamgr_host.reboots | bool
+  throttle: 1
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Show the rules that a drain would break
+  ansible.builtin.debug:
+    msg: "{{ hamgr_first_drain | hamgr.hamgr.reboot_broken_rules }}"
+  when: hamgr_host.reboots | bool and hamgr_first_drain | hamgr.hamgr.reboot_broken_rules | length > 0
+
 - name: Plan the reboots
   run_once: true
   vars:

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -27,15 +28,28 @@ func (a *app) node() *cobra.Command {
 				command.Table(w, "NODE\tADDRESS\tSTATE\tHEARD\tROLE\tVERSION", rows)
 			})
 		},
-	}, &cobra.Command{
+	}, a.removeNode(), a.reportNode())
+}
+
+func (a *app) removeNode() *cobra.Command {
+	var dryRun bool
+	c := &cobra.Command{
 		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
 		Long: `Permanently remove a node from the cluster and revoke its certificate. Use this to retire a host, or to
 lock out one that was stolen.
 
 Drain the node first, so that it has no protected guests or replicas. If it is a manager, also run
-hamgr manager remove.`,
+hamgr manager remove. The command first warns about each guest that names the node with --prefer or --backup.`,
 		Example: "  hamgr drain h4\n  hamgr node remove h4", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			err := a.warnAboutRules(cmd.Context(), args[0])
+			if dryRun && err != nil {
+				return err
+			}
+			if dryRun {
+				return a.Printf(map[string]any{"node": args[0], "dry_run": true}, "This was a dry run. Nothing was changed.\n")
+			}
+			// Otherwise that error does not matter. A stolen host must be removed in any case.
 			path := "/v1/nodes/" + url.PathEscape(args[0])
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, nil); err != nil {
 				return err
@@ -43,7 +57,31 @@ hamgr manager remove.`,
 			return a.Printf(map[string]string{"node": args[0], "state": "removed"},
 				"%s removed from the cluster\n", args[0])
 		},
-	}, a.reportNode())
+	}
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the guests' rules that the removal would break")
+	return c
+}
+
+// warnAboutRules names the rules that cannot hold without a node.
+func (a *app) warnAboutRules(ctx context.Context, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, command.LookupTimeout)
+	defer cancel()
+	s, err := a.Client().Status(ctx)
+	if err == nil {
+		err = s.Known()
+	}
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
+		return s.NoSuchHost(node)
+	}
+	for _, p := range s.Protections {
+		for _, rule := range p.BrokenByRemoval(node) {
+			a.Warnf("%s: %s", p.Domain, rule.Effect)
+		}
+	}
+	return nil
 }
 
 // heardCell returns the time since a node's last heartbeat, or "" if that is unknown.

@@ -33,3 +33,27 @@ func TestOlderNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovalNamesTheRulesThatItBreaks(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{
+		Leader: "h1", Index: 1, Nodes: []apiv1.NodeStatus{{Node: core.Node{Name: "h4"}}},
+		Protections: []apiv1.ProtectionStatus{{Protection: core.Protection{Order: core.Order{Domain: "web1", Prefer: "h4"}}}},
+	}}
+	n.Answers["DELETE /v1/nodes/h4"] = []any{map[string]any{}}
+	const warning = "warning: web1: it will lose its preferred host h4"
+	n.Want(t, 0, "Nothing was changed", warning, "node", "remove", "h4", "--dry-run")
+	n.Want(t, 3, "", "h9", "node", "remove", "h9", "--dry-run")
+	if got := n.Count("DELETE"); got != 0 {
+		t.Errorf("got %d removals, want none", got)
+	}
+	n.Want(t, 0, "h4 removed", warning, "node", "remove", "h4")
+
+	for _, unknown := range []any{apiv1.Failure(apiv1.CodeFailed, "", "no status"), apiv1.Status{Stale: &apiv1.Stale{Reason: "no status"}}} {
+		n.Answers["GET /v1/status"] = []any{unknown}
+		n.Want(t, 0, "h4 removed", "", "node", "remove", "h4")
+		if code, _, errOut := n.Hamgr(t, "node", "remove", "h4", "--dry-run"); code == 0 || !strings.Contains(errOut, "no status") {
+			t.Errorf("got the exit code %d and %q, want the dry run to fail without a status", code, errOut)
+		}
+	}
+}

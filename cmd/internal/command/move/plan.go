@@ -79,5 +79,8 @@ func describePlan(p core.GuestPlan) string {
 func showPlans(w io.Writer, plans []core.GuestPlan) {
 	for _, p := range plans {
 		fmt.Fprintln(w, command.SingleLine(command.LocalizeTimes(describePlan(p))))
+		for _, rule := range p.Breaks {
+			fmt.Fprintln(w, command.SingleLine("warning: "+p.Domain+": "+rule.Effect))
+		}
 	}
 }

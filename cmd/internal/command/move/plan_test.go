@@ -16,6 +16,9 @@ func TestCommandsRenderThePlan(t *testing.T) {
 		"web1 will stay on h1, and get a replica on h3; hamgr copies 2048 MiB, and it runs without a replica for about 3 min\n": {
 			To: "h1", Backup: "h3", CopyBytes: 2 << 30, ExposedSeconds: 166,
 		},
+		"on h3\nwarning: web1: it will leave its preferred host h1\n": {
+			To: "h2", Backup: "h3", Breaks: []core.BrokenRule{{Option: "prefer", Effect: "it will leave its preferred host h1"}},
+		},
 		"web1 will move to h2, and get a replica on h3\n":                 {To: "h2", Backup: "h3"},
 		"web1 will be rebooted on h2 (VMDK), and get a replica on h3\n":   {To: "h2", Backup: "h3", Reboot: "VMDK"},
 		"web1 will move to h2, and then run without a replica: no host\n": {To: "h2", NoReplica: "no host"},

@@ -27,6 +27,10 @@ function describe(g) {
   return {tone: harmful ? 'warn' : 'good', harmful, text: [...reboot, ...replica]};
 }
 
+// brokenRules names the owner's rules that the work would break. The request needs no consent to those.
+const brokenRules = (g) =>
+  (g.breaks || []).map((rule) => ({tone: 'warn', harmful: true, text: say`${g.domain}: ${rule.effect}.`}));
+
 // unplanned describes work without a plan. moving lists the guests that would move.
 function unplanned(error, moving) {
   const lines = [{tone: 'warn', harmful: true, text: say`The effects cannot be predicted: ${error.message}`}];
@@ -53,7 +57,7 @@ export function planned(work) {
       plans = [];
       try {
         plans = await order('POST', '/v1/plan', work);
-        return [...plans.map(describe), ...limits];
+        return [...plans.flatMap((g) => [describe(g), ...brokenRules(g)]), ...limits];
       } catch (e) {
         const moving = known.status.protections.filter((p) => p.domain === work.move || p.primary === work.drain);
         return [...unplanned(e, moving), ...limits];
