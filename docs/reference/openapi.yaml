@@ -826,6 +826,35 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/replica/flush:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-domains-name-replica-flush
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: generation
+          schema:
+            minimum: 0
+            type: integer
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: integer
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Flushes a guest's replica on this host ahead of a move, and returns how many milliseconds that took
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/replica/ports:
     post:
       description: 'It describes a bridge port of the replica that does not forward yet, if there is one. Required role: root.'
@@ -3930,6 +3959,8 @@ components:
           type: integer
         former:
           type: string
+        former_paused:
+          type: boolean
         from_seed:
           type: boolean
         frozen:
@@ -4079,6 +4110,8 @@ components:
           type:
             - array
             - "null"
+        unfinished:
+          type: string
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
@@ -4928,6 +4961,8 @@ components:
           type: integer
         former:
           type: string
+        former_paused:
+          type: boolean
         from_seed:
           type: boolean
         frozen:
@@ -5071,6 +5106,8 @@ components:
           type:
             - array
             - "null"
+        unfinished:
+          type: string
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
@@ -5154,6 +5191,8 @@ components:
           type: integer
         former:
           type: string
+        former_paused:
+          type: boolean
         from_seed:
           type: boolean
         frozen:
@@ -5303,6 +5342,8 @@ components:
           type:
             - array
             - "null"
+        unfinished:
+          type: string
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
@@ -5729,6 +5770,8 @@ components:
       properties:
         asleep:
           type: boolean
+        awaits_flush:
+          type: boolean
         blocked_port:
           type: string
         buffer_backend:
@@ -5759,6 +5802,8 @@ components:
           type: integer
         epochs:
           type: integer
+        events_over_budget:
+          type: integer
         function:
           anyOf:
             - $ref: '#/components/schemas/FunctionStats'
@@ -5778,6 +5823,8 @@ components:
         input_lapse:
           type: string
         input_missing:
+          type: integer
+        input_over_budget:
           type: integer
         input_problem:
           type: string
@@ -5827,6 +5874,8 @@ components:
           type: integer
         sync_throttle_percent:
           type: integer
+        throttled:
+          type: boolean
         timer_advice:
           type: string
         timer_loss_percent:
@@ -6196,6 +6245,8 @@ components:
             - type: "null"
         keep:
           type: boolean
+        keeps_copy:
+          type: boolean
         keeps_disks:
           type: boolean
         keeps_reboot:
@@ -6232,6 +6283,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Part'
             - type: "null"
+        paused:
+          type: boolean
         planned:
           type: boolean
         power:
@@ -6905,6 +6958,8 @@ components:
           type: integer
         former:
           type: string
+        former_paused:
+          type: boolean
         from_seed:
           type: boolean
         frozen:
@@ -7048,6 +7103,8 @@ components:
           type:
             - array
             - "null"
+        unfinished:
+          type: string
         unflushed:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:

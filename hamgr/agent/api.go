@@ -175,3 +175,9 @@ func (a *Agent) NoteConnections(_ context.Context, name string, list []apiv1.Con
 func (a *Agent) PreparePorts(ctx context.Context, name string, generation uint64, used []apiv1.SourceAddress) (string, error) {
 	return a.replicas.PreparePorts(ctx, name, generation, used)
 }
+
+// FlushReplica flushes a guest's replica, and returns how many milliseconds that took.
+func (a *Agent) FlushReplica(ctx context.Context, name string, generation uint64) (int64, error) {
+	took, err := a.replicas.FlushReplica(ctx, name, generation)
+	return took.Milliseconds(), err
+}

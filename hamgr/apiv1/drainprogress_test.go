@@ -128,3 +128,11 @@ func TestEachTerminatedCopyIsProgress(t *testing.T) {
 		t.Error("the end of a copy does not change the stamp")
 	}
 }
+
+func TestDrainNamesTheFlushForWhichItWaits(t *testing.T) {
+	p := ProtectionStatus{Stats: &Stats{AwaitsFlush: true}}
+	p.Domain, p.Primary, p.Backup, p.Moving = "web1", "h1", "h2", true
+	if got := p.remaining("h1"); !strings.Contains(got, "disks on h2 to complete a flush") {
+		t.Errorf("got %q, want the host that flushes", got)
+	}
+}

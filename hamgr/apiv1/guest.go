@@ -15,7 +15,8 @@ type Guest struct {
 // GuestOf adds the AsOf stamp to a guest's status.
 func GuestOf(p ProtectionStatus) Guest {
 	stats := cmp.Or(p.Stats, &Stats{})
-	return Guest{p, digest(p.Protection, p.Stats != nil, stats.Session, stats.BlockedPort != "", p.seedStep())}
+	return Guest{p, digest(p.Protection, p.Stats != nil, stats.Session, stats.BlockedPort != "", stats.AwaitsFlush,
+		p.seedStep())}
 }
 
 // Guest returns the status of a protected guest, or an error that explains why there is none.

@@ -97,6 +97,11 @@ type Host struct {
 		string, error,
 	) `route:"POST /v1/agent/domains/{name}/replica/ports?generation"`
 
+	// FlushReplica flushes a guest's replica on this host ahead of a move, and returns how many milliseconds that took.
+	FlushReplica func(ctx context.Context, name string, generation uint64) (
+		int64, error,
+	) `route:"POST /v1/agent/domains/{name}/replica/flush?generation"`
+
 	// Power stops or reboots a protected guest on this host. The event log attributes that to the given user.
 	Power func(
 		ctx context.Context, name string, reboot bool, user string, q apiv1.PowerRequest,

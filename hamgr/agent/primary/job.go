@@ -244,15 +244,19 @@ func (j *Job) Event(e virt.Event) {
 	}
 }
 
-// approveMoves lets each move proceed once the replica's bridge ports forward, and the replica has the guest's last
-// changes. Until then the order hides the request, so the guest keeps running. In restart mode those ports do not exist
+// approveMoves lets each move proceed once the replica's bridge ports forward, and the replica is flushed and has the
+// guest's last changes. Until then the order hides the request, so the guest keeps running. In restart mode those ports do not exist
 // yet, and the migration waits for them itself.
 func (j *Job) approveMoves(ctx context.Context) {
 	for ctx.Err() == nil {
 		request, changed := j.orders.pendingMove()
 		pending, cancel := wait.WithEvents(ctx, changed)
 		if request != nil {
-			if err := j.ports.Await(pending, *request); err == nil {
+			err := j.ports.Await(pending, *request)
+			if err == nil {
+				err = replication.FlushReplica(pending, j.node, j.stats, *request)
+			}
+			if err == nil {
 				j.changes.Flush(pending)
 				j.orders.approveMove(request)
 			} else if pending.Err() == nil {

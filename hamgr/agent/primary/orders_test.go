@@ -2,6 +2,7 @@ package primary
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +24,10 @@ func (b blockedUntil) PreparePorts(context.Context, string, uint64, []apiv1.Sour
 		return "the port is blocked", nil
 	}
 	return "", nil
+}
+
+func (blockedUntil) FlushReplica(context.Context, string, uint64) (int64, error) {
+	return 0, errors.New("its disk has failed")
 }
 
 // simulate lets simulated time pass, and the job react.
@@ -87,6 +92,18 @@ func TestMoveToABlockedPortFails(t *testing.T) {
 		simulate(time.Minute)
 		if !j.Order().Moving {
 			t.Error("the second request was not approved")
+		}
+	})
+}
+
+func TestGuestIsNotPausedIfItsDestinationCannotFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j, c, o := requestMove(t, core.Buffer, time.Second)
+		o.Disks, o.MoveFailedAt = true, time.Now()
+		j.Update(core.State{}, o)
+		simulate(time.Minute)
+		if j.Order().Moving || !slices.Equal(c.proposed, []core.Kind{core.MoveFailed}) {
+			t.Errorf("got %+v and the commands %v, want a failed move", j.Order(), c.proposed)
 		}
 	})
 }

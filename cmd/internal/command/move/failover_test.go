@@ -32,6 +32,19 @@ func TestPlannedFailover(t *testing.T) {
 	n.Want(t, 1, "", "has not moved yet", "failover", "web1", "--timeout", "30ms")
 }
 
+func TestMoveShowsTheFlushForWhichItWaits(t *testing.T) {
+	n := newNode(t)
+	waiting := commandtest.Protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) {
+		p.Moving, p.Mode, p.Stats = true, core.ModeRestart, &apiv1.Stats{AwaitsFlush: true}
+	})
+	n.Answers["POST /v1/protections/web1/failover"] = []any{waiting.Protections[0].Protection}
+	n.Answers["GET /v1/status"] = []any{waiting, waiting, commandtest.Protection(core.Protected, 1, nil)}
+	n.Want(t, 1, "", "waiting for the disks on h2 to complete a flush", "failover", "web1", "--yes")
+	if copies := command.RunningCopies(waiting, ""); len(copies) > 0 {
+		t.Errorf("got the copies %v, which would extend the time limit of a drain", copies)
+	}
+}
+
 func TestBlockedPort(t *testing.T) {
 	const why = "it would be unreachable on h2 while the spanning tree of br0 blocks port hs0"
 	n, failedAt := newNode(t), time.Unix(1000, 0)

@@ -45,12 +45,50 @@ func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
 		r.disks.Expect(epoch, flushAfter>>16)
 		wantFlushAfter(checkEvery, true)
 		wantFlushAfter(checkEvery, false)
+		r.moving.Store(true)
+		wantFlushAfter(checkEvery, true)
 
 		must(t, os.Remove(r.disks.Path(0)))
 		if time.Sleep(checkEvery); !wait.IsClosed(r.disks.Failed()) {
 			t.Error("the deletion of an idle guest's image was not noticed")
 		}
 		time.Sleep(reportTimeout)
+	})
+}
+
+func TestReplicaIsFlushedOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
+		h := New(node.New(config, &managers{}), nil)
+		r := session(t, h, 1, "a")
+		defer r.disks.Close()
+		enlist(r)
+		r.disks.Expect(1, 1)
+		must(t, r.disks.Commit(1))
+		flush := func(generation uint64) (time.Duration, error) { return h.FlushReplica(t.Context(), "g1", generation) }
+
+		time.AfterFunc(time.Second, func() { r.flushes.record(7 * time.Second) })
+		if took, err := flush(1); took != 7*time.Second || err != nil {
+			t.Errorf("got %v and %v, want the duration of the flush that was under way", took, err)
+		}
+		<-r.flushes.requested
+		go r.flushDisks()
+		began := time.Now()
+		if took, err := flush(1); took != 0 || err != nil || time.Since(began) != 0 || r.disks.Unflushed() != 0 {
+			t.Errorf("got %v and %v after %v, want an immediate flush", took, err, time.Since(began))
+		}
+		if _, err := flush(2); err == nil {
+			t.Error("got no error for another generation")
+		}
+		r.disconnect()
+		synctest.Wait()
+		if _, err := flush(1); err == nil {
+			t.Error("got no error after the end of the stream")
+		}
+		r.hello.Disks = nil
+		if _, err := flush(1); err != nil {
+			t.Errorf("got %v for a guest without disks", err)
+		}
 	})
 }
 

@@ -21,6 +21,7 @@ const afterStall = 20 * time.Second
 type promotion struct {
 	*replica
 	stalled <-chan struct{} // closed when the guest should not wait for the flush any longer; nil if it must
+	wasSlow bool            // see FlushesSlowly
 
 	asking context.Context // limits the attempts to reach the managers
 	giveUp context.CancelFunc
@@ -47,6 +48,8 @@ func (x *restore) promote(planned bool) error {
 
 func (x *restore) startPromotion(stalled <-chan struct{}) error {
 	p := &promotion{replica: x.replica, stalled: stalled, flushed: make(chan struct{}), decided: make(chan struct{})}
+	took, _ := x.flushes.last()
+	p.wasSlow = took >= protocol.QuickFlush
 	done := func(err error) {
 		p.flushErr = err
 		close(p.flushed)
@@ -79,7 +82,21 @@ func (p *promotion) abandon() {
 	<-p.decided
 	<-p.flushed
 	p.node.Flushing.Delete(p.hello.Domain)
+	if p.refusal != nil && p.State().Protections[p.hello.Domain].Primary != p.node.Name {
+		p.undo()
+	}
 }
+
+// undo follows a failover that was taken back before the guest could run. The disks become a replica again, which
+// needs only the writes since the last commit.
+func (p *promotion) undo() {
+	if err := errors.Join(p.node.Disks().PromotionOf(p.hello.Session).Remove(), p.disks.Return()); err != nil {
+		p.log.Warn("failed to turn the guest's disks back into a replica; the resync will compare checksums", "err", err)
+	}
+}
+
+// FlushesSlowly reports whether the disks were slow before the guest was paused, so that the wait need not be a stall.
+func (p *promotion) FlushesSlowly() bool { return p.wasSlow }
 
 // AwaitFlush waits until the flush has ended or counts as stalled.
 func (p *promotion) AwaitFlush() (durable bool, err error) {

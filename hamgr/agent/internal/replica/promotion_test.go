@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -305,5 +306,41 @@ func TestGuestWithoutDisksNeedsOnlyTheConfirmation(t *testing.T) {
 	must(t, x.startPromotion(alreadyStalled()))
 	if err := x.promotion.await(); err != nil || x.promotion.unflushed || c.guest().Provisional {
 		t.Errorf("got %v and %+v, want a final failover", err, c.guest().Remarks)
+	}
+}
+
+func TestOnlyDisksThatWereSlowBeforeCountAsSlow(t *testing.T) {
+	for took, want := range map[time.Duration]bool{protocol.QuickFlush - 1: false, protocol.QuickFlush: true} {
+		c, r := newSite(t)
+		r.flushes.record(took)
+		x := c.failOver(r)
+		must(t, x.startPromotion(nil))
+		if must(t, x.promotion.await()); x.promotion.FlushesSlowly() != want {
+			t.Errorf("got slow = %t after a flush of %v", !want, took)
+		}
+	}
+}
+
+func TestDisksOfAReturnedGuestBecomeAReplicaAgain(t *testing.T) {
+	for name, want := range map[string]storage.Role{"before its confirmation": storage.RoleReplica, "after it": storage.RolePrimary} {
+		t.Run(name, func(t *testing.T) {
+			c, r := newSite(t)
+			x := c.failOver(r)
+			record := c.node.Disks().PromotionOf(r.hello.Session)
+			must(t, record.Store(true))
+			giveBack := func() { c.apply(core.Command{Kind: core.GiveBack, Stopped: true}) }
+			if want == storage.RoleReplica {
+				giveBack()
+			}
+			must(t, x.startPromotion(nil))
+			if x.promotion.await() == nil {
+				giveBack()
+			}
+			x.promotion.abandon()
+			wantRole(t, storage.Inspect(r.diskDir()), want)
+			if _, found, err := record.Load(); err != nil || found != (want == storage.RolePrimary) {
+				t.Errorf("got a record of the promotion: %t, and %v", found, err)
+			}
+		})
 	}
 }

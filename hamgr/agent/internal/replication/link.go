@@ -51,6 +51,8 @@ type link struct {
 	log      *slog.Logger
 	policy   core.Protection // at the start; the hosts and the generation never change within a session
 
+	flushImage func(path string) error
+
 	// Session.Connect sets these, and they are constant afterwards.
 	info     virt.Info
 	qemu     *detector.Process // nil if the process is unknown
@@ -66,7 +68,7 @@ type link struct {
 }
 
 func newLink(lifetime context.Context, n *node.Node, log *slog.Logger, p core.Protection) *link {
-	l := &link{lifetime: lifetime, node: n, log: log, policy: p}
+	l := &link{lifetime: lifetime, node: n, log: log, policy: p, flushImage: flushImage}
 	l.ctx, l.abort = context.WithCancelCause(lifetime)
 	return l
 }

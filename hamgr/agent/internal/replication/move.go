@@ -74,8 +74,10 @@ func (e needsRebootError) Error() string { return e.why }
 // runMove moves the guest, by live migration if possible, or reports to the cluster why the move failed.
 func (w *diskWrites) runMove(m *move) {
 	defer close(m.over)
-	w.changes.Flush(w.ctx) // The destination starts from the definition that the backup host has.
-	err := w.migrate(m)
+	err := w.prepareMove(m)
+	if err == nil {
+		err = w.migrate(m)
+	}
 	if err == nil || w.ctx.Err() != nil {
 		return
 	}
@@ -88,6 +90,20 @@ func (w *diskWrites) runMove(m *move) {
 		}
 	}
 	w.afterMigrationFailed(m, err)
+}
+
+// prepareMove takes the slow steps of a migration or a reboot while the guest still runs.
+func (w *diskWrites) prepareMove(m *move) error {
+	requested, cancel := wait.WithEvents(w.ctx, m.withdrawn)
+	defer cancel()
+	if err := FlushReplica(requested, w.node, w.stats, w.policy); err != nil {
+		return err
+	}
+	unhurried, stop := whileUnhurried(requested, w.node, w.policy)
+	defer stop()
+	_, _ = w.flushOwnDisks(unhurried) // A slow disk is no reason to stay on it.
+	w.changes.Flush(w.ctx)            // The destination starts from the definition that the backup host has.
+	return requested.Err()
 }
 
 // afterMigrationFailed moves the guest by a reboot if only that can work and it is allowed, or reports the failure.

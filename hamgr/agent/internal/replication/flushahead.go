@@ -1,0 +1,141 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/internal/wait"
+)
+
+// Two flushes happen while a guest is paused. QEMU flushes the guest's disks at each checkpoint and at the end of a
+// migration, and the destination of a move flushes the replica. This file does both in advance, while the guest runs, so
+// that little is left to write in the pause, and so that a stalled disk is found before it.
+
+const (
+	// flushTimeout limits the wait for one flush. That flush continues, so the next attempt has less to write.
+	flushTimeout = 90 * time.Second
+	// flushAheadTimeout limits the wait for all of them.
+	flushAheadTimeout = 5 * time.Minute
+	// slowDiskRefusals is how many sessions in restart mode are refused because of slow disks. That takes minutes. Only
+	// the start of such a session pauses the guest, and a replica is its way off a disk that is dying.
+	slowDiskRefusals = 8
+)
+
+// FlushReplica returns nil when a guest may be paused for its move, because the backup host's disks respond. It does
+// not hold up a guest whose host is shutting down or failing.
+func FlushReplica(ctx context.Context, n *node.Node, stats *Stats, o core.Protection) error {
+	if !o.Disks {
+		return nil
+	}
+	note := func(waits bool) { stats.Update(func(now *apiv1.Stats) { now.AwaitsFlush = waits }) }
+	note(true)
+	defer note(false)
+
+	unhurried, stop := whileUnhurried(ctx, n, o)
+	defer stop()
+	backup := n.Host(n.Cluster.State().Nodes[o.Backup])
+	_, err := flushAhead(unhurried, func(ctx context.Context) (time.Duration, error) {
+		ms, err := backup.FlushReplica(ctx, o.Domain, o.Generation)
+		return time.Duration(ms) * time.Millisecond, err
+	})
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err == nil, unhurried.Err() != nil, errors.Is(err, apiv1.ErrNoDomain): // An older host lacks the request.
+		return nil
+	}
+	return fmt.Errorf("%s has not flushed its replica: %w", o.Backup, err)
+}
+
+// whileUnhurried returns a context that ends when the guest's move becomes urgent.
+func whileUnhurried(ctx context.Context, n *node.Node, o core.Protection) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		_ = wait.Until(ctx, node.Pause, func() bool { return n.Cluster.State().MoveIsUrgent(o) })
+	}()
+	return ctx, cancel
+}
+
+var errFlushTimeout = errors.New("the storage is stalled or very slow")
+
+// flushAhead is protocol.FlushAhead with time limits.
+func flushAhead(ctx context.Context, flush func(context.Context) (time.Duration, error)) (time.Duration, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, flushAheadTimeout, errFlushTimeout)
+	defer cancel()
+	return protocol.FlushAhead(func() (time.Duration, error) {
+		ctx, cancel := context.WithTimeoutCause(ctx, flushTimeout, errFlushTimeout)
+		defer cancel()
+		took, err := flush(ctx)
+		if ctx.Err() != nil {
+			return took, context.Cause(ctx)
+		}
+		return took, err
+	})
+}
+
+// awaitQuickDisks returns an error if the guest's own disks are so slow that the session would pause it for longer than
+// the delay limit, and then end without a replica anyway.
+func (l *link) awaitQuickDisks() error {
+	if l.policy.Mode == core.ModeRestart && l.policy.Refusals >= slowDiskRefusals {
+		return nil
+	}
+	took, err := l.flushOwnDisks(l.ctx)
+	if err == nil && took >= pacing.MaxDelay {
+		err = fmt.Errorf("a flush takes %v", took.Round(time.Second))
+	}
+	if err != nil {
+		return fmt.Errorf("replication would pause it for too long, because of its disks on %s: %w", l.policy.Primary, err)
+	}
+	return nil
+}
+
+// flushOwnDisks flushes the guest's images ahead of a pause, and returns how long the last round took. It cannot reach
+// network disks.
+func (l *link) flushOwnDisks(ctx context.Context) (time.Duration, error) {
+	definition, _ := image.Resolved(ctx, l.node.Libvirt, l.info.Domain) // After an error, only volumes lack their paths.
+	var paths []string
+	for _, disk := range guestxml.WritableDisks(definition) {
+		if path := image.SourceID(disk.Source); filepath.IsAbs(path) {
+			paths = append(paths, path)
+		}
+	}
+	return flushAhead(ctx, func(ctx context.Context) (time.Duration, error) {
+		began := time.Now()
+		for _, path := range paths {
+			select {
+			case <-imageFlushes.DoChan(path, func() (any, error) { return nil, l.flushImage(path) }):
+			case <-ctx.Done():
+				return 0, ctx.Err()
+			}
+		}
+		return time.Since(began), nil
+	})
+}
+
+// imageFlushes has at most one flush for each image, so that the attempts on a stalled disk do not pile up threads.
+var imageFlushes singleflight.Group
+
+// flushImage writes back the cache of an image. Its errors can be ignored, because the kernel reports them to QEMU's
+// descriptor too.
+func flushImage(path string) error {
+	f, err := asuser.Read(path, os.Open)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}

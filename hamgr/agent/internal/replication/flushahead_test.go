@@ -1,0 +1,179 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// slowBackup is a backup host whose flushes take the given times. The last one repeats.
+type slowBackup struct {
+	flushes []time.Duration
+	err     error
+}
+
+func (b *slowBackup) FlushReplica(ctx context.Context, _ string, _ uint64) (int64, error) {
+	took := b.flushes[0]
+	if len(b.flushes) > 1 {
+		b.flushes = b.flushes[1:]
+	}
+	if wait.Sleep(ctx, took) != nil {
+		return 0, errors.New("the connection was closed")
+	}
+	return took.Milliseconds(), b.err
+}
+
+// leavingAt is a cluster in which h1 begins to shut down at some time.
+type leavingAt struct {
+	node.Cluster
+	at time.Time
+}
+
+func (c leavingAt) State() core.State {
+	return core.State{Nodes: map[string]core.Node{"h1": {Leaving: !time.Now().Before(c.at)}}}
+}
+
+// moveTo returns a guest with disks whose host begins to shut down after the given time.
+func moveTo(t *testing.T, backup *slowBackup, leaves time.Duration) *diskWrites {
+	w := newFixture(t, core.ModeRestart).writes
+	w.policy.Disks, w.node.Cluster = true, leavingAt{at: time.Now().Add(leaves)}
+	w.node.Host = func(core.Node) hosts.Host { return hosts.Local(backup) }
+	return w
+}
+
+func TestMoveWaitsForTheFlushOfItsDestination(t *testing.T) {
+	const s, never = time.Second, time.Hour
+	shrinking := []time.Duration{89 * s, 66 * s, 49 * s, 36 * s, 26 * s, 19 * s, 14 * s, 10 * s}
+	for name, c := range map[string]struct {
+		backup       slowBackup
+		leaves, took time.Duration
+		err          string
+	}{
+		"a backlog":         {slowBackup{flushes: []time.Duration{25 * s, 0}}, never, 25 * s, ""},
+		"a slow disk":       {slowBackup{flushes: []time.Duration{7 * s}}, never, 14 * s, ""},
+		"a stalled disk":    {slowBackup{flushes: []time.Duration{never}}, never, flushTimeout, "h2 has not flushed its replica: the storage is stalled"},
+		"a long backlog":    {slowBackup{flushes: shrinking}, never, flushAheadTimeout, "stalled or very slow"},
+		"an error":          {slowBackup{[]time.Duration{s}, io.EOF}, never, s, "EOF"},
+		"an older host":     {slowBackup{[]time.Duration{s}, apiv1.ErrNoDomain}, never, s, ""},
+		"its host is going": {slowBackup{flushes: []time.Duration{never}}, 10 * node.Pause, 10 * node.Pause, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, began := moveTo(t, &c.backup, c.leaves), time.Now()
+				var shown atomic.Bool
+				time.AfterFunc(time.Millisecond, func() { shown.Store(w.stats.Snapshot().AwaitsFlush) })
+				err := FlushReplica(t.Context(), w.node, w.stats, w.policy)
+				if took := time.Since(began); took != c.took || (err == nil) != (c.err == "") ||
+					err != nil && !strings.Contains(err.Error(), c.err) {
+					t.Errorf("got %v after %v, want %q after %v", err, took, c.err, c.took)
+				}
+				if !shown.Load() || w.stats.Snapshot().AwaitsFlush {
+					t.Error("the status must show the wait for as long as it lasts")
+				}
+			})
+		})
+	}
+}
+
+// withDisks gives the guest two images and a network disk. Each flush of an image takes the given time.
+func withDisks(t *testing.T, l *link, flush time.Duration) (flushes *atomic.Int32) {
+	var err error
+	l.info.Domain, err = guestxml.Parse(`<domain><name>g1</name><devices>
+		<disk type='file'><source file='/` + t.Name() + `/a'/><target dev='vda'/></disk>
+		<disk type='block'><source dev='/` + t.Name() + `/b'/><target dev='vdb'/></disk>
+		<disk type='network'><source protocol='rbd' name='vms/c'/><target dev='vdc'/></disk>
+	</devices></domain>`)
+	check.Must(t, err)
+	flushes = new(atomic.Int32)
+	l.flushImage = func(string) error {
+		flushes.Add(1)
+		return wait.Sleep(t.Context(), flush)
+	}
+	return flushes
+}
+
+func TestSessionDoesNotPauseAGuestOnASlowDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode     core.Mode
+		refusals int
+		flush    time.Duration
+		err      string
+	}{
+		"a quick disk":             {core.Buffer, 0, 0, ""},
+		"just within the limit":    {core.Buffer, 0, pacing.MaxDelay/2 - 1, ""},
+		"a slow disk":              {core.Buffer, slowDiskRefusals, 7 * time.Second, "disks on h1: a flush takes 14s"},
+		"restart mode":             {core.ModeRestart, slowDiskRefusals - 1, pacing.MaxDelay / 2, "a flush takes"},
+		"restart mode, much later": {core.ModeRestart, slowDiskRefusals, 7 * time.Second, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newFixture(t, c.mode).link
+				l.policy.Refusals = c.refusals
+				withDisks(t, l, c.flush)
+				if err := l.awaitQuickDisks(); (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
+					t.Errorf("got %v, want %q", err, c.err)
+				}
+			})
+		})
+	}
+}
+
+func TestAttemptsOnAStalledDiskShareOneFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newFixture(t, core.Buffer).link
+		flushes := withDisks(t, l, time.Hour)
+		for range 3 {
+			if err := l.awaitQuickDisks(); !errors.Is(err, errFlushTimeout) || flushes.Load() != 1 {
+				t.Errorf("got %v after %d flushes, want a timeout of the first", err, flushes.Load())
+			}
+		}
+	})
+}
+
+func TestMigrationFlushesBothHostsFirst(t *testing.T) {
+	for name, c := range map[string]struct {
+		backup    error
+		withdrawn bool
+		want      error
+		flushes   int32
+	}{"both work": {flushes: 2}, "an error": {backup: io.EOF, want: io.EOF}, "cancelled": {withdrawn: true, want: context.Canceled}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, m := moveTo(t, &slowBackup{[]time.Duration{time.Second / 2}, c.backup}, time.Hour), newMove()
+				flushes := withDisks(t, w.link, 0)
+				if c.withdrawn {
+					close(m.withdrawn)
+				}
+				err := w.prepareMove(m)
+				if !errors.Is(err, c.want) || flushes.Load() != c.flushes || w.changes.pending() != (err == nil) {
+					t.Errorf("got %v after %d flushes, want %v after %d", err, flushes.Load(), c.want, c.flushes)
+				}
+			})
+		})
+	}
+}
+
+func TestFlushImageReportsAMissingFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "image")
+	if err := flushImage(path); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want %v", err, os.ErrNotExist)
+	}
+	check.Must(t, os.WriteFile(path, nil, 0o400))
+	check.Must(t, flushImage(path))
+}
