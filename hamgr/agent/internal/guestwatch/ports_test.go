@@ -3,6 +3,7 @@ package guestwatch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os/exec"
 	"slices"
@@ -221,6 +222,14 @@ func TestBootedGuestHasOnlyTheAddressesOfItsCards(t *testing.T) {
 		}
 		go netspace.In(host.Space, func() error { w.Run(t.Context()); return nil })
 		want("at first", func() {}, card)
+		check.Must(t, netspace.In(host.Space, func() error {
+			arbiters := w.WatchClaims()
+			defer arbiters.Close()
+			if !strings.Contains(fmt.Sprint(arbiters), "vnet0") {
+				t.Errorf("got the arbiters %v, want one for the guest's tap", arbiters)
+			}
+			return nil
+		}))
 		for what, boot := range map[string]func(){"a reset": w.Booted, "a new QEMU": func() { pid++; w.guest.Generation++ }} {
 			want("before "+what, send, container, card)
 			want("another replica", func() { w.guest.Generation++ }, container, card)

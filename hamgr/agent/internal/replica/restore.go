@@ -28,14 +28,14 @@ type restore struct {
 	*replica
 	slot  *slot
 	order core.Protection
+	began time.Time // when the order arrived
 
 	nics     []virt.NIC
 	gate     *bufferqdisc.Gate // nil if the guest's output needs no lease
 	replies  hostnet.Replies
-	arbiters hostnet.Arbiters
-	began    time.Time
-	guest    qemu      // the QEMU that has resumed the guest; nil if the guest was booted
-	loaded   time.Time // when that QEMU had loaded the guest's state
+	arbiters hostnet.Arbiters // of the addresses that the guest may share with a peer
+	guest    qemu             // the QEMU that has resumed the guest; nil if the guest was booted
+	loaded   time.Time        // when that QEMU had loaded the guest's state
 
 	running    chan struct{}   // closed when the guest runs
 	replay     context.Context // of the delivery of its incoming packets
