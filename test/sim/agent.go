@@ -17,6 +17,7 @@ type agent struct {
 	runs     bool   // it has begun
 	seen     *state // the last state that reconcile went through
 	adopted  bool   // it has looked at what an earlier one left
+	stale    bool   // a copy could not be ended without libvirt
 	pending  bool   // a reconcile is due at once
 	gated    bool   // the gates' timer runs
 }
@@ -38,7 +39,7 @@ func (a *agent) start(p *process) {
 // recover frees the guests that an earlier process left in the middle of a checkpoint; that
 // takes no leave of anybody, it opens no output. Then the cluster is told.
 func (a *agent) recover() {
-	if a.p.hangs(Registered) {
+	if a.p.hangs(Registered) || !a.p.hasLibvirt() {
 		a.p.timer(reconcileEvery, a.recover)
 		return
 	}
@@ -133,7 +134,8 @@ func (a *agent) reconcile() {
 	a.p.w.checkView(a.p, st)
 	adopt := !a.adopted
 	a.adopted, a.seen = true, st
-	if adopt {
+	if adopt || a.stale && a.p.hasLibvirt() {
+		a.stale = false
 		for name, left := range protocol.Leftovers(a.p.name, st.s) {
 			a.settle(vmOf(name), left)
 		}

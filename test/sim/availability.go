@@ -24,6 +24,9 @@ var limits = map[FaultKind]struct{ primary, backup availability.Kind }{
 	AskDrain:     {availability.PlannedMove, availability.BackupFails},
 	KillHamgr:    {availability.DaemonDown, availability.BackupFails},
 	StopHamgr:    {availability.DaemonDown, availability.BackupFails},
+	RestartHamgr: {availability.DaemonRestarts, availability.DaemonRestarts},
+	LibvirtDies:  {availability.Unrelated, availability.Unrelated},
+	LibvirtHangs: {availability.Unrelated, availability.Unrelated},
 	StandStill:   {availability.ProcessFails, availability.BackupFails},
 	CutOff:       {availability.PrimaryCutOff, availability.BackupFails},
 	Deaf:         {availability.PrimaryCutOff, availability.BackupFails},
@@ -59,10 +62,45 @@ type watch struct {
 	over   time.Duration // when the last fault ends
 }
 
-// expect updates the limit of every guest for a fault that has just begun.
-func (w *World) expect(f Fault, a *active) {
-	if !w.schedule.Timed {
+// restAfter is how long after a fault a cluster counts as healthy again, if it looks so.
+const restAfter = 3 * time.Second
+
+// atRest reports whether a fault that begins now is a single one, to which its row of the manual's table applies.
+func (w *World) atRest() bool {
+	s := w.ledger.newest()
+	settled := w.disturbed == 0 || w.now > w.disturbed+restAfter
+	if !settled || w.schedule.bootsFromDisks() || len(s.voters) < 3 || w.notJoined() != "" {
+		return false
+	}
+	for i, f := range w.schedule.Faults {
+		if w.active[i].on && !f.Kind.slowsSteps() {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(w.vms, func(g *vm) bool {
+		p := g.agreed()
+		return g.isBusy() || p == nil || p.Phase != core.Protected || p.WantedMode != "" || w.now-g.heard > availability.Gap/2
+	})
+}
+
+// disturb notes that a fault has begun or ended.
+func (w *World) disturb(f Fault) {
+	if !f.Kind.slowsSteps() {
+		w.disturbed = w.now
+	}
+}
+
+// expect updates the limit of every guest for a fault that has just begun. A slow step is no fault of its own, and
+// no excuse for breaking the limit of another.
+func (w *World) expect(f Fault, a *active, rested bool) {
+	if f.Kind.slowsSteps() {
 		return
+	}
+	if !w.schedule.Timed {
+		// After several faults, a guest may need an operator. checkProgress and settled know when it does not.
+		if w.stopWatching(); !rested {
+			return
+		}
 	}
 	for _, g := range w.vms {
 		p := g.agreed()
@@ -73,9 +111,35 @@ func (w *World) expect(f Fault, a *active) {
 			}
 			g.watch = &watch{before: *p, copies: g.copies}
 		}
-		g.watch.kinds = append(g.watch.kinds, g.limitOf(f, a, &g.watch.before))
+		kind := g.limitOf(f, a, &g.watch.before)
+		if (kind == availability.Several || f.Kind == BadSector) && !w.schedule.Timed { // A probe's bad sector moves guests.
+			g.watch = nil
+			continue
+		}
+		g.reach(limitFor(kind))
+		g.watch.kinds = append(g.watch.kinds, kind)
 		g.watch.limit = availability.For(g.watch.before.Mode, g.watch.kinds...)
 		g.watch.over = max(g.watch.over, w.now+f.For)
+	}
+}
+
+// limitFor names the situation in which a row of the table is checked.
+func limitFor(kind availability.Kind) string { return "the limit for " + string(kind) }
+
+func (w *World) stopWatching() {
+	for _, g := range w.vms {
+		g.watch = nil
+	}
+}
+
+// awaitsFlush notes that the guest is waiting for a slow flush after a failure. The manual allows 5 s for that, and any
+// time before a boot.
+func (g *vm) awaitsFlush(boots bool) {
+	if boots {
+		g.excused = g.w.now
+	} else if g.watch != nil {
+		stalled := availability.For(g.watch.before.Mode, availability.BackupDiskStalls)
+		g.watch.limit.Silence = max(g.watch.limit.Silence, stalled.Silence)
 	}
 }
 
@@ -83,6 +147,10 @@ func (w *World) expect(f Fault, a *active) {
 func (g *vm) limitOf(f Fault, a *active, p *core.Protection) availability.Kind {
 	hits := func(name string) bool {
 		return hostOf(name) == a.target || f.Kind.betweenTwo() && hostOf(name) == a.peer
+	}
+	announces := g.w.ledger.newest().s.Knows(core.DaemonRestarting) && (p.OnLoss != core.OnLossRestart || !hits(p.Primary))
+	if f.Kind == RestartHamgr && !announces { // The manual lists these exceptions.
+		f.Kind = StopHamgr
 	}
 	switch limit, declared := limits[f.Kind]; {
 	case partLimits[f.Kind] != "" && hits(p.Primary):
@@ -109,12 +177,12 @@ func (w *World) checkAvailability() {
 		}
 		before := &g.watch.before
 		outcome := availability.Outcome{
-			Mode: before.Mode, Silence: w.now - g.heard, FailedOver: w.ownerOf(g) != before.Primary,
+			Mode: before.Mode, Silence: w.now - max(g.heard, g.excused), FailedOver: w.ownerOf(g) != before.Primary,
 			// A guest that has no running copy is about to be rebooted.
 			Rebooted: before.Mode == core.ModeRestart && (g.running == 0 || g.copies > g.watch.copies),
 		}
 		if g.watch.limit.PlusDuration {
-			outcome.Silence = w.now - max(g.heard, g.watch.over)
+			outcome.Silence = w.now - max(g.heard, g.excused, g.watch.over)
 		}
 		if err := g.watch.limit.Check(outcome); err != nil {
 			w.harmed(Unavailable, "%s: %v", domains[g.id], err)

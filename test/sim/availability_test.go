@@ -57,3 +57,11 @@ func TestTimedFaultsBeginAfterALostReport(t *testing.T) {
 		t.Errorf("got %v, want no violation:\n%s", v, story(s, NoMutant))
 	}
 }
+
+// With this seed, the leader hears the new daemon before the other managers have withdrawn their suspicions.
+func TestDaemonThatReturnsCausesNoReboot(t *testing.T) {
+	s := Draw(5000855)
+	if v, stats := NewWorld(nil).Run(s, NoMutant); v != nil || stats.Faults[KillHamgr] != 1 {
+		t.Errorf("got %v, want a harmless crash of the daemon:\n%s", v, story(s, NoMutant))
+	}
+}

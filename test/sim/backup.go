@@ -24,11 +24,14 @@ type backup struct {
 	promotes bool // its disks are in host.disks
 	runs     bool // the guest does, from this replica
 
-	stalledAt time.Duration // when its guest stops waiting for the flush; 0 if it never does
+	stalledAt    time.Duration // when its guest stops waiting for the flush; 0 if it never does
+	flushExcuses bool          // its flush is slow, and the guest has not been handed over
+	tried        bool          // the guest counts as booted, although the boot has failed
 
 	replica   replica
-	committed time.Time // the time of its last commit
-	seeded    int       // the progress of its seed
+	committed time.Time     // the time of its last commit
+	lastFlush time.Duration // how long the last flush before a move took
+	seeded    int           // the progress of its seed
 }
 
 // replica is a whole checkpoint, and what has arrived of the next.
@@ -87,6 +90,9 @@ func (b *backup) Prepare() error {
 	a := b.a
 	if a.p.full > 0 {
 		return errors.New("no memory")
+	}
+	if err := b.t.callLibvirt(helloTimeout); err != nil {
+		return err
 	}
 	ended := func() bool { return a.adopted && (a.jobs[b.vm] == nil || a.jobs[b.vm].over) }
 	if !b.t.wait(settleTimeout, ended) {
@@ -221,8 +227,10 @@ func (b *backup) takeOver(o *core.Protection) {
 			}
 			t.pause(time.Millisecond, 30*time.Millisecond) // libvirt makes it an ordinary domain
 		} else {
-			b.a.failed[b.vm] = b.brings()
-			b.promotes = b.promotes && !o.Recovery().BootsReplica() // Only a failed boot demotes the disks.
+			if !b.tried {
+				b.a.failed[b.vm] = b.brings()
+				b.promotes = b.promotes && !o.Recovery().BootsReplica() // Only a failed boot demotes the disks.
+			}
 			b.keepDisks(false)
 			p.propose(c, func(outcome) {})
 		}
@@ -237,20 +245,34 @@ func (b *backup) takeOver(o *core.Protection) {
 // Restore lets the guest run, behind the gate if it needs one.
 func (b *backup) Restore(o core.Protection) (string, error) {
 	b.restores.reach(Flushing)
+	if err := b.awaitLibvirt(o); err != nil {
+		return "", err
+	}
 	b.startPromotion(o)
 	b.restores.pause(20*time.Millisecond, 80*time.Millisecond)
 	b.awaitDisk(o)
 	if err := b.confirm(o); err != nil {
 		return "", err
 	}
-	if err := b.restores.reachWithin(Resumed, restoreTimeout); err != nil {
+	if err := b.restores.reachWithin(Loaded, restoreTimeout); err != nil {
 		return "", err
 	}
-	p, r := b.a.p, &b.replica
+	p, r, g := b.a.p, &b.replica, b.a.p.w.vms[b.vm]
+	if o.Recovery().BootsReplica() {
+		if err := b.restores.callLibvirt(restoreTimeout); err != nil {
+			b.tried = p.w.mutant == ConfirmsWithoutLibvirt
+			return "", err
+		}
+	}
+	b.restores.resumeSlowly(g)
+	// Like Standby.activate, this takes a QEMU that has read the guest's state and then hangs for one that runs.
+	hung := b.restores.reachWithin(Resumed, restoreTimeout)
+	if hung != nil && o.Recovery().BootsReplica() {
+		return "", hung
+	}
 	if r.epoch == 0 || p.copies[b.vm] != nil || p.full > 0 || p.unfit > 0 && o.Mode == core.ModeRestart {
 		return "", errors.New("the guest could not be restored")
 	}
-	g := p.w.vms[b.vm]
 	if o.BootsSpare(p.name) {
 		g.fromDisks(p.host, o)
 		return o.BootedSpare(), nil
@@ -258,6 +280,9 @@ func (b *backup) Restore(o core.Protection) (string, error) {
 	p.note("restores %s from checkpoint %d of generation %d", domains[b.vm], r.epoch, b.gen)
 	p.w.checkRestore(g, b, o.Generation)
 	g.restore(p.host, r)
+	if hung != nil {
+		p.w.progress.hang(p.copies[b.vm])
+	}
 	if p.w.leased(o) { // before its taps come up
 		c := p.copies[b.vm]
 		c.tap.gate = true
@@ -267,7 +292,26 @@ func (b *backup) Restore(o core.Protection) (string, error) {
 }
 
 // End ends the standby.
-func (b *backup) End() error { return nil }
+func (b *backup) End() error {
+	if b.tried {
+		return errNoLibvirt
+	}
+	return nil
+}
+
+// awaitLibvirt mirrors the function of that name in package replica.
+func (b *backup) awaitLibvirt(o core.Protection) error {
+	p := b.a.p
+	if !o.Recovery().BootsReplica() || o.FormerPaused || p.w.mutant == ConfirmsWithoutLibvirt {
+		return nil
+	}
+	for end := p.w.now + bootTimeout; b.restores.callLibvirt(end-p.w.now) != nil; b.restores.wait(libvirtPoll, nil) {
+		if p.w.now >= end || !protocol.TakesOver(p.name, b.State().Protections[o.Domain], b.brings()) {
+			return errNoLibvirt
+		}
+	}
+	return nil
+}
 
 // standbysDie: they hang on their agent.
 func (h *host) standbysDie(p *process) {

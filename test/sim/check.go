@@ -210,7 +210,7 @@ func (p *process) checkProposal(c core.Command) {
 // checkWatchdog is I6: no guest stands still for long under a hamgr that runs.
 func (w *World) checkWatchdog(c *copy) {
 	p := c.host.proc
-	if p == nil || c.host.still > 0 || c.moved {
+	if p == nil || c.host.still > 0 || c.moved || !p.caughtUp && !p.hasLibvirt() {
 		return
 	}
 	if since := max(c.since, p.since); w.now-since > p.local(watchdog) {

@@ -31,6 +31,7 @@ func (w *World) checkDecision(before, now *state) {
 		w.checkConsent(g, was, now.order)
 		w.checkSeed(g, was, is, now)
 		w.checkRescue(g, was, is, now.order.Kind)
+		g.countSituations(was, is, now.order)
 		g.free = is == nil
 		g.gone = g.free && g.running == 0 // the operator has given up what there was to restore it from
 		switch now.order.Kind {

@@ -61,7 +61,7 @@ func (s *stream) linkDelay(f *frame) (delay time.Duration) {
 // awaitDisk delays a restore that needs the stalled disk. Only a guest that has to boot does.
 func (b *backup) awaitDisk(o core.Protection) {
 	h := b.a.p.host
-	for h.degraded.stalled > 0 && (o.Mode == core.ModeRestart || h.w.mutant == RestoreSyncsDisk) {
+	for h.degraded.stalled > 0 && (o.Mode == core.ModeRestart && !o.FormerPaused || h.w.mutant == RestoreSyncsDisk) {
 		b.restores.pause(shortest, 2*shortest)
 	}
 }

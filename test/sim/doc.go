@@ -14,12 +14,16 @@
 // Every tenth seed changes the managers while hosts are away (membership.go). All runs check that a live majority
 // elects a leader, and that every live host rejoins.
 //
-// Another tenth injects a single fault into a healthy cluster, and checks the outage against the manual's limits
-// (availability.go). This tests the real detector and decisions. Firewalls, slow links, stalled replicas and the OOM
-// killer are only modelled (degrade.go), so test/chaos has to show that real hosts behave like the model.
+// All runs check the manual's outage limits for each fault that meets a healthy cluster (availability.go), and that a
+// guest runs again if a healthy host has its writes (progress.go). Another tenth injects just one fault, and so tests
+// the real detector and decisions. Firewalls, slow links, stalled replicas and the OOM killer are only modelled
+// (degrade.go), so test/chaos has to show that real hosts behave like the model.
 //
 // A third tenth drains a host or moves a guest, and adds faults while its disks are seeded (seed.go). Every drain must end,
 // and without such a fault it must end as the leader has predicted (plan.go).
+//
+// A fourth tenth makes a guest leave its host while a host flushes or resumes slowly, or has lost libvirt (impair.go).
+// A third of the schedules with random faults get such impairments, or planned restarts (restart.go), at any time.
 //
 // One seed in fifty breaks disks and cables, makes cables flap, or reboots the switch (parts.go). A guest must leave a
 // failed part for a healthy host, and must not move otherwise (rescue.go).
@@ -34,7 +38,7 @@
 // unflushed writes (flush.go). The guest must boot with every acknowledged write, or after a stall wait for an operator.
 //
 // One seed in a hundred lets a step of a failover, a move or a start hang on a live host (progress.go), also after the
-// guest was stopped or released (power.go). The guest must run again while the hang lasts.
+// guest was stopped or released (power.go). The guest must run again while the hang lasts, unless QEMU has loaded it.
 //
 // Start with world.go, which plays a schedule. The next sections list the files of the model.
 //

@@ -11,16 +11,16 @@ import (
 // Draw is the schedule of a seed.
 func Draw(seed uint64) Schedule {
 	if seed%membershipEvery == membershipEvery-1 {
-		return drawMembership(seed)
+		return drawMembership(seed).withImpairments()
 	}
 	if seed%timedEvery == timedEvery/2 {
 		return drawTimed(seed)
 	}
 	if seed%consentEvery == 12 { // These are a fifth of the seeds with planned work.
-		return drawConsent(seed)
+		return drawConsent(seed).withImpairments()
 	}
 	if seed%plannedEvery == 2 {
-		return drawPlanned(seed)
+		return drawPlanned(seed).withImpairments()
 	}
 	if seed%partsEvery == 7 {
 		return drawParts(seed)
@@ -35,7 +35,10 @@ func Draw(seed uint64) Schedule {
 		return drawRack(seed)
 	}
 	if seed%unbufferedEvery == 4 {
-		return drawUnbuffered(seed)
+		return drawUnbuffered(seed).withImpairments()
+	}
+	if seed%impairedEvery == 6 {
+		return drawImpaired(seed)
 	}
 	r := rand.New(rand.NewPCG(seed, 0x68616d6772))
 	s := Schedule{Seed: seed}
@@ -66,7 +69,7 @@ func Draw(seed uint64) Schedule {
 			f := s.drawFault(r, at)
 			f.For *= stretch
 			s.Faults = append(s.Faults, f)
-			if f.Kind == AskEnd && r.IntN(2) == 0 { // by chance alone it is seldom protected anew
+			if f.Kind == AskEnd && r.IntN(8) > 0 { // by chance alone it is seldom protected anew
 				s.Faults = append(s.Faults, Fault{Kind: AskBegin, At: at + time.Duration(1+r.IntN(700))*time.Millisecond, Target: f.Target, VM: f.VM})
 			}
 		}
@@ -105,7 +108,7 @@ func Draw(seed uint64) Schedule {
 		}
 		slices.SortStableFunc(s.Faults, func(a, b Fault) int { return int(a.At - b.At) })
 	}
-	return s
+	return s.withImpairments()
 }
 
 func (s *Schedule) drawVMs(r *rand.Rand) {

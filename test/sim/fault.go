@@ -52,6 +52,11 @@ var faults = []struct {
 	{LossyLink, 0, 4 * time.Second, "HOST loses 5% of its packets"},
 	{ReplicaStall, 0, 10 * time.Second, "the disk under the replicas of HOST stalls"},
 	{OutOfMemory, 0, 0, "HOST runs out of memory"},
+	{SlowFlush, 0, 9 * time.Second, "each flush of a replica on HOST takes TAKES"},
+	{SlowResume, 0, 9 * time.Second, "HOST needs TAKES to run a guest"},
+	{LibvirtDies, 0, 9 * time.Second, "libvirt on HOST is dead"},
+	{LibvirtHangs, 0, 9 * time.Second, "libvirt on HOST hangs"},
+	{RestartHamgr, 0, 900 * time.Millisecond, "operator: restarts hamgr on HOST, which is down"},
 	{DeadDisk, 0, 0, "the guests' disk on HOST is dead"},
 	{BrokenCable, 0, 0, "the guests' cable of HOST is broken"},
 	{SlowDisk, 0, 0, "the guests' disk on HOST is slow"},
@@ -81,8 +86,9 @@ func (k FaultKind) betweenTwo() bool { return strings.Contains(k.told(), "PEER")
 
 // told is a fault in words.
 func (f Fault) told(a *active) string {
-	text := strings.NewReplacer("HOST", names[a.target], "PEER", names[max(0, a.peer)], "GUEST", domains[f.VM], "JUMP", ms(f.Jump)).Replace(f.Kind.told())
-	if f.For > 0 {
+	text := strings.NewReplacer("HOST", names[a.target], "PEER", names[max(0, a.peer)], "GUEST", domains[f.VM], "JUMP", ms(f.Jump),
+		"TAKES", ms(f.Takes)).Replace(f.Kind.told())
+	if f.For > 0 && !f.Lasts {
 		text += " for " + ms(f.For)
 	}
 	return text
@@ -131,22 +137,23 @@ func (w *World) resolve(t Target) int {
 // begins has a fault happen, if there is what it is to happen to.
 func (w *World) begins(i int) {
 	f := w.schedule.Faults[i]
-	if w.stable {
+	if w.stable || w.outlasts {
 		return
 	}
-	a := &w.active[i]
+	a, rested := &w.active[i], w.atRest()
 	a.target, a.peer = w.resolve(f.Target), w.resolve(f.Peer)
 	if a.target < 0 || !w.inflict(f, a) {
 		return
 	}
 	w.stats.Faults[f.Kind]++
-	w.expect(f, a)
+	w.expect(f, a, rested)
+	w.disturb(f)
 	w.compareFrom(f, a)
 	a.on = f.For > 0
 	if w.say != nil {
 		w.tell("FAULT", "%s", f.told(a))
 	}
-	if a.on {
+	if a.on && !f.Lasts {
 		w.after(f.For, event{kind: faultOff, arg: uint32(i)})
 	}
 }
@@ -165,6 +172,12 @@ func (w *World) inflict(f Fault, a *active) bool {
 			return false
 		}
 		h.stopHamgr()
+	case RestartHamgr:
+		if h.proc == nil || h.still > 0 {
+			return false
+		}
+		h.proc.restart(f.For)
+	case SlowFlush, SlowResume, LibvirtDies, LibvirtHangs: // See host.suffers.
 	case PowerOff:
 		if !h.up {
 			return false
@@ -184,6 +197,9 @@ func (w *World) inflict(f Fault, a *active) bool {
 		a.copy.hung++
 	case Sleep, Panic, PanicEnd, PanicStay:
 		a.copy = w.vms[f.VM].owner()
+		if a.copy != nil && f.Kind == PanicEnd && !a.copy.host.hasLibvirt() { // Only libvirt would end it.
+			return false
+		}
 		return a.copy != nil && a.copy.does(f.Kind)
 	case StandStill:
 		h.stop()
@@ -239,7 +255,7 @@ func (w *World) cut(a *active, k FaultKind, by int) {
 
 func (w *World) ends(i int) {
 	if uint32(i) == allFaults {
-		w.calm()
+		w.outlast()
 		return
 	}
 	f, a := w.schedule.Faults[i], &w.active[i]
@@ -247,6 +263,7 @@ func (w *World) ends(i int) {
 		return
 	}
 	a.on = false
+	w.disturb(f)
 	if w.say != nil {
 		w.tell("over", "%s", f.told(a))
 	}
@@ -258,6 +275,9 @@ func (w *World) ends(i int) {
 		h.startHamgr()
 	case PowerOff:
 		h.powerOn()
+		if !w.schedule.Timed { // It may return in the middle of the first election, which no real host could.
+			w.stopWatching()
+		}
 	case HangQEMU:
 		a.copy.goesOn()
 	case Sleep:
@@ -280,6 +300,10 @@ func (w *World) ends(i int) {
 		w.degrade(a, f.Kind, -1)
 	case DeadDisk, BrokenCable, SlowDisk, DeadState, BadSector, LostProbes:
 		h.breakPart(f.Kind, -1)
+	case LibvirtDies, LibvirtHangs:
+		if h.proc != nil {
+			h.proc.since = w.now // Until now, it could not resume a guest that an earlier process had paused.
+		}
 	case AskDrain:
 		w.undrain()
 	}
@@ -292,6 +316,9 @@ func (w *World) calm() {
 	}
 	for i := range w.active {
 		w.ends(i)
+	}
+	if w.away > 0 || w.schedule.Outage {
+		w.stopWatching()
 	}
 	w.undrain()
 	w.restoreRack()

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -15,7 +16,7 @@ func (p *process) flush(vm int) {
 	d := &p.disks[vm]
 	flushed := d.replica
 	p.run(func(t *task) {
-		t.wait(cmp.Or(p.w.schedule.Rack.Flush, 5*time.Millisecond), nil)
+		t.wait(p.flushTime(), nil)
 		t.reach(Sealed)
 		for p.degraded.stalled > 0 {
 			t.wait(shortest, nil)
@@ -24,6 +25,12 @@ func (p *process) flush(vm int) {
 			d.cached, d.promoted = false, true
 		}
 	})
+}
+
+// flushTime returns how long a flush takes that begins now, unless the disk stalls.
+func (h *host) flushTime() time.Duration {
+	slow, _ := h.suffers(SlowFlush)
+	return cmp.Or(slow, h.w.schedule.Rack.Flush, 5*time.Millisecond)
 }
 
 // loseCache discards the writes that had not been flushed when the host lost power.
@@ -43,7 +50,9 @@ func (b *backup) startPromotion(o core.Protection) {
 	b.keepDisks(true)
 	b.promotes = true
 	b.a.p.flush(b.vm)
-	if o.Mode != core.ModeRestart && !o.BootsSpare(o.Primary) {
+	_, slow := b.a.p.suffers(SlowFlush)
+	b.flushExcuses = slow && !o.HandedOver
+	if !o.Recovery().BootsReplica() || o.FormerPaused {
 		b.stalledAt = b.a.p.w.now + protocol.FlushPatience
 	}
 }
@@ -63,6 +72,9 @@ func (b *backup) AwaitFlush() (durable bool, err error) {
 		if b.stalledAt > 0 && p.w.now >= b.stalledAt {
 			d.promoted = true
 			return false, nil
+		}
+		if b.flushExcuses {
+			p.w.vms[b.vm].awaitsFlush(b.stalledAt == 0)
 		}
 		b.restores.wait(shortest, nil)
 	}
@@ -100,4 +112,47 @@ func (p *process) completeFlush(vm int, o core.Protection) bool {
 		p.ask(core.Command{Kind: core.Flushed, Domain: o.Domain, Generation: o.Generation}, func(outcome) {})
 	}
 	return true
+}
+
+// FlushesSlowly reports whether the flush before the move was slow.
+func (b *backup) FlushesSlowly() bool { return b.lastFlush >= protocol.QuickFlush }
+
+// flushAhead is the flush of a replica that precedes a move.
+type flushAhead struct{ done bool }
+
+// mayMove reports whether a requested move may pause the guest now. Until then, checkpoints continue while the backup
+// host flushes.
+func (s *session) mayMove(moving bool) bool {
+	p := s.j.a.p
+	o := p.raft.state.s.Protections[domains[s.j.vm]]
+	if !moving || !o.Disks || p.raft.state.s.MoveIsUrgent(o) || p.w.mutant == NoFlushAhead {
+		s.ahead = nil
+		return moving
+	}
+	if s.ahead == nil {
+		ahead, b := &flushAhead{}, s.stream.backup
+		s.ahead = ahead
+		p.run(func(t *task) {
+			_, err := protocol.FlushAhead(func() (time.Duration, error) { return b.flushFor(t) })
+			if ahead.done = err == nil; err != nil {
+				s.j.Tell(core.Command{Kind: core.MoveFailed, Domain: o.Domain, Generation: o.Generation, Cause: err.Error()})
+			}
+		})
+	}
+	return s.ahead.done
+}
+
+// flushFor flushes the replica at the request of the primary's task, and returns how long that took.
+func (b *backup) flushFor(t *task) (time.Duration, error) {
+	h := b.a.p.host
+	began := h.w.now
+	t.wait(h.flushTime(), nil)
+	for h.degraded.stalled > 0 {
+		t.wait(shortest, nil)
+	}
+	if b.settled {
+		return 0, errors.New("the replica has ended")
+	}
+	b.lastFlush = h.w.now - began
+	return b.lastFlush, nil
 }

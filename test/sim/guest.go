@@ -26,6 +26,8 @@ type vm struct {
 	free     bool           // the operator has ended the protection
 	gone     bool           // the guest has terminated since then
 	heard    time.Duration  // the time of its last output on the current branch
+	helpless time.Duration  // when the progress check last had no reason to expect it to run
+	excused  time.Duration  // until when a slow step excuses its silence
 	boot     string         // the boot ID of its backup host's daemon when it was last reported protected
 	seededIn uint64         // the last generation in which a seed was ready
 	givenUp  *protocol.Copy // the replica that planned work has given up, until the guest is protected again

@@ -30,6 +30,9 @@ const (
 	RunsUnconfirmed   Mutant = "runs-unconfirmed"   // a guest resumes while its failover is provisional
 	ConfirmsUnflushed Mutant = "confirms-unflushed" // a failover is confirmed before the disks are durable
 
+	ConfirmsWithoutLibvirt Mutant = "confirms-without-libvirt" // a boot that has not reached libvirt counts as a start
+	NoFlushAhead           Mutant = "no-flush-ahead"           // a move pauses the guest before the replica's first flush
+
 	GrantWithoutMajority Mutant = "grant-without-majority"
 	GrantsDuringTakeover Mutant = "grants-during-takeover"
 	TakeoverWhenElected  Mutant = "takeover-when-elected"
@@ -55,11 +58,11 @@ const (
 	FailedMovesForgotten Mutant = "failed-moves-forgotten" // a guest whose move has failed keeps its place in the queue
 )
 
-// Mutants lists all mutants except FailedMovesForgotten, which only leaves a guest unserved.
+// Mutants lists all mutants except FailedMovesForgotten and NoFlushAhead, which only leave a guest where it is.
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
-	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm, NoDetour}
+	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm, NoDetour, ConfirmsWithoutLibvirt}
 
 // asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
 func (w *World) asLeaderSees(s core.State, now time.Time) core.State {

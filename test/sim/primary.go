@@ -142,7 +142,15 @@ func (a *answer) Refused() error {
 }
 
 // State is what libvirt says of the guest.
-func (j *job) State(bool) protocol.Guest {
+func (j *job) State(ending bool) protocol.Guest {
+	g := j.trueState()
+	if g == protocol.Running || g == protocol.Crashed && ending || j.a.p.hasLibvirt() { // QEMU's process shows the first two.
+		return g
+	}
+	return protocol.Unknown
+}
+
+func (j *job) trueState() protocol.Guest {
 	c := j.copy()
 	switch {
 	case c == nil && j.a.p.shutDown[j.vm]:
@@ -163,7 +171,9 @@ func (j *job) guestGone() {
 	if j.copy() != nil || j.over {
 		return
 	}
-	if o := j.order; o != nil && o.Primary == j.a.p.name && o.Phase == core.Solo {
+	if !j.a.p.hasLibvirt() {
+		j.a.p.timer(reconcileEvery, j.guestGone)
+	} else if o := j.order; o != nil && o.Primary == j.a.p.name && o.Phase == core.Solo {
 		j.Tell(protocol.AfterSession(*o, j.State(false), "QEMU is gone"))
 	}
 	j.t.wake()
@@ -200,6 +210,10 @@ func (j *job) Start(o core.Protection) error {
 	if err := j.t.reachWithin(Launched, startTimeout); err != nil {
 		return err
 	}
+	if err := j.t.callLibvirt(startTimeout); err != nil {
+		return err
+	}
+	j.t.resumeSlowly(p.w.vms[j.vm])
 	if p.full > 0 || p.unfit > 0 || !p.completeFlush(j.vm, o) {
 		return errors.New("it does not start")
 	}
@@ -226,7 +240,9 @@ func (j *job) Start(o core.Protection) error {
 // End is for a copy whose guest another node owns.
 func (j *job) End() {
 	j.output.Cut()
-	if c := j.copy(); c != nil {
+	if !j.a.p.hasLibvirt() {
+		j.a.stale = true
+	} else if c := j.copy(); c != nil {
 		j.a.p.note("is fenced: ends its copy of %s", domains[j.vm])
 		if j.order == nil || j.order.Primary != j.a.p.name { // else it is an older copy
 			j.a.p.w.checkEnds(c)

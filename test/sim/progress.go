@@ -6,11 +6,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// This file lets one step of a failover, a move or a start hang on a host that keeps sending heartbeats. Unlike other
-// faults, a hang does not end before the guest runs again, so only hamgr's own reaction can meet the limit.
+// This file checks in every schedule that a guest runs again while some faults last: a host that is impaired or off, or
+// a Hang. The latter stops one step of a failover, a move or a start on a host that keeps sending heartbeats.
 
 // NoProgress is the check that a guest runs within its limit, if there is a quorum and a healthy host has all of its
 // acknowledged writes.
@@ -25,6 +26,7 @@ type Hang struct {
 // These steps can hang too, in addition to those of a failover.
 const (
 	Registered Step = "registered" // a new daemon has reached libvirt, and has told the managers
+	Loaded     Step = "loaded"     // QEMU has read the guest's state
 	Launched   Step = "launched"   // libvirt has started a guest from its definition
 )
 
@@ -33,6 +35,7 @@ const (
 
 	// The agent's limits for a QEMU that hangs are a sixth of the real ones.
 	restoreTimeout = 10 * time.Second
+	bootTimeout    = 20 * time.Second
 	startTimeout   = 5 * time.Second
 
 	// progressLimit covers the leader's patience with an unconfirmed failover, an election and a boot.
@@ -62,9 +65,12 @@ func listHangCases() (cases []hangCase) {
 		{{Kind: ShutDown, For: time.Second}, {Kind: AskMove, At: later}},
 		{{Kind: Release, For: grace / 8}, {Kind: AskMoveNow, At: 2 * later}},
 	}
-	for _, mode := range []core.Mode{core.Buffer, core.ModeRestart} {
+	for _, mode := range modes {
 		for _, faults := range departures {
-			for _, step := range []Step{Flushing, Sealed, Confirmed, Resumed, Reported} {
+			if mode == core.Checkpoint && faults[len(faults)-1].Kind == AskMoveNow { // The leader refuses that.
+				continue
+			}
+			for _, step := range []Step{Flushing, Sealed, Confirmed, Loaded, Resumed, Reported} {
 				cases = append(cases, hangCase{Hang{step, 1}, mode, faults})
 			}
 		}
@@ -106,7 +112,7 @@ func (h *host) hangs(step Step) bool {
 		return false
 	}
 	if w.stats.Hangs == 0 {
-		w.stats.Hangs, w.hungAt = 1, w.now
+		w.stats.Hangs, w.outlasts, w.progress.began = 1, true, w.now
 		if w.say != nil {
 			w.tell("FAULT", "%s hangs before the step %q", h.name, step)
 		}
@@ -130,37 +136,120 @@ func (t *task) reachWithin(step Step, limit time.Duration) error {
 	return errors.New("its QEMU did not respond in time")
 }
 
-// checkProgress runs after every event. It ends the hang once the guest serves its clients from disks that work.
-func (w *World) checkProgress() {
-	if w.stats.Hangs == 0 || w.stable {
-		return
+// progress is the state of the progress check.
+type progress struct {
+	began time.Duration // since when only faults that last have been active
+	next  time.Duration // the time of the next check
+	hung  *copy         // the QEMU that Schedule.Hang has stopped
+}
+
+func (p *progress) hang(c *copy) {
+	p.hung = c
+	c.hung++
+}
+
+// outlast ends the faults at Schedule.Calm, except those that last. checkProgress ends these.
+func (w *World) outlast() {
+	for i, f := range w.schedule.Faults {
+		if f.Lasts && w.active[i].on {
+			w.outlasts, w.progress.began = true, w.now
+		} else {
+			w.ends(i)
+		}
 	}
-	g := w.vms[0]
-	switch {
-	case g.heard > w.hungAt+time.Second:
-		if c := g.owner(); c != nil && w.stats.Moves > 0 && c.host.hangs(Sealed) {
-			w.harmed(WorseOff, "%s was moved from a healthy disk to the hung one on %s", domains[g.id], c.host.name)
-		}
+	if !w.outlasts || w.schedule.Hang.planned() {
 		w.calm()
-	case w.now > w.hungAt+progressLimit:
-		if i := slices.IndexFunc(w.hosts, g.couldRunOn); i >= 0 {
-			w.harmed(NoProgress, "%s has been down for %s, although %s is healthy and has all of its writes: %s",
-				domains[g.id], ms(w.now-g.heard), names[i], g.unserved())
-		}
 	}
 }
 
-// couldRunOn reports whether a host is healthy, and has everything that the guest's clients have seen.
+// checkProgress finds a guest that stays down, although only faults that last are left. It ends those once all guests
+// have recovered, or have had the time for it.
+func (w *World) checkProgress() {
+	p := &w.progress
+	if w.now < p.next {
+		return
+	}
+	p.next = w.now + 100*time.Millisecond
+	troubled := w.resolve(Leader) < 0
+	for i, f := range w.schedule.Faults {
+		troubled = troubled || w.active[i].on && !f.Lasts
+	}
+
+	recovered, owed := true, false
+	for _, g := range w.vms {
+		responds := g.heard > max(p.began+time.Second, w.now-time.Second)
+		recovered = recovered && responds && !g.isBusy()
+		i := slices.IndexFunc(w.hosts, g.couldRunOn)
+		if troubled || responds || i < 0 || g.awaitsLease() {
+			g.helpless = w.now
+			continue
+		}
+		owed = true
+		o := g.agreed()
+		if o.Mode == core.ModeRestart && g.awaitsDaemon() { // It keeps its memory for a minute.
+			g.excused = max(g.excused, g.helpless+core.RebootPatience/2)
+		}
+		if w.now > max(g.helpless, g.heard, g.excused)+progressLimit {
+			w.harmed(NoProgress, "%s has been down for %s, although %s is healthy and has all of its writes: it is %s on %s",
+				domains[g.id], ms(w.now-g.heard), names[i], o.Phase, o.Primary)
+		}
+	}
+	if w.outlasts && !w.stable && (recovered || w.now > p.began+progressLimit && !owed || w.now > p.began+3*progressLimit) {
+		w.endLastingFaults(recovered)
+	}
+}
+
+func (w *World) endLastingFaults(recovered bool) {
+	for _, g := range w.vms {
+		if c := g.owner(); c != nil && w.stats.Moves > 0 && c.host.hangs(Sealed) {
+			w.harmed(WorseOff, "%s was moved from a healthy disk to the hung one on %s", domains[g.id], c.host.name)
+		}
+		if recovered && g.copies > 1 {
+			g.reach(outlasted)
+		}
+	}
+	if c := w.progress.hung; c != nil {
+		c.goesOn()
+	}
+	w.calm()
+}
+
+// awaitsLease reports an exception that the manual states. A daemon that waits for libvirt keeps sending heartbeats, so
+// its lease never counts as expired, and a guest with unbuffered output cannot fail over.
+func (g *vm) awaitsLease() bool {
+	p := g.agreed()
+	return g.awaitsDaemon() && (!p.Mode.Holds() || p.WantedMode != "" || p.MayBypass() || p.Bypass.Closing != 0)
+}
+
+// awaitsDaemon reports whether the guest is protected, and its primary's daemon runs but has not registered.
+func (g *vm) awaitsDaemon() bool {
+	p := g.agreed()
+	daemon := g.w.hosts[hostOf(p.Primary)].proc
+	return p.Phase == core.Protected && daemon != nil && !daemon.caughtUp
+}
+
+// isBusy reports whether the guest is being moved or drained.
+func (g *vm) isBusy() bool {
+	p, known := g.w.ledger.newest().s.Protections[domains[g.id]]
+	return known && (p.Moving || p.Destination != "" || p.Seed.Host != "" || g.w.drains(p))
+}
+
+// couldRunOn reports whether a host is healthy, and has everything that the guest's clients have seen. It does not count
+// if the guest has been started elsewhere since, because the managers cannot know that no client has seen that copy.
 func (g *vm) couldRunOn(h *host) bool {
-	if h.proc == nil || h.id == g.w.schedule.Hang.Host {
+	p, known := g.w.ledger.newest().s.Protections[domains[g.id]]
+	hangs := g.w.schedule.Hang.planned() && h.id == g.w.schedule.Hang.Host
+	if !known || p.Phase == core.Off || h.proc == nil || hangs || !h.hasLibvirt() {
 		return false
 	}
+	isNewest := func(r *replica) bool { return r.branch == g.line && g.lacks(r) == "" }
 	if c := h.copies[g.id]; c != nil {
-		return g.lacks(&replica{branch: c.branch, count: c.count}) == ""
+		return isNewest(&replica{branch: c.branch, count: c.count})
 	}
 	if b := h.proc.agent.backups[g.id]; b != nil {
-		return g.lacks(&b.replica) == ""
+		return b.replica.epoch > 0 && isNewest(&b.replica)
 	}
 	d := &h.disks[g.id]
-	return !d.of.IsZero() && g.lacks(&d.replica) == ""
+	boots := p.Mode == core.ModeRestart || g.w.schedule.Hang.planned()
+	return boots && protocol.Has(h.name, p) && p.Starts < core.StartsAtMost && !d.of.IsZero() && isNewest(&d.replica)
 }

@@ -27,7 +27,7 @@ type Schedule struct {
 	Away     int           `json:"away,omitempty"` // the host, counted from 1, that stays off until the others have recovered
 	// Outage switches off the leader and a minority of the managers at Calm, until the other hosts have a leader.
 	Outage bool `json:"outage,omitempty"`
-	// Timed enables the availability check. The cluster must be healthy when the first fault begins.
+	// Timed requires that the cluster is healthy when the first fault begins, so that the manual's limit applies.
 	Timed bool `json:"timed,omitempty"`
 	// Planned gives all guests disks and enables seeds. A drain then lasts until its host is empty.
 	Planned bool `json:"planned,omitempty"`
@@ -41,15 +41,17 @@ type Schedule struct {
 	Full    int  `json:"full,omitempty"`    // the host, counted from 1, that has no free memory
 	// Detour lets two hosts use the guests' network while the management network fails between them. It needs Second.
 	Detour bool `json:"detour,omitempty"`
-	// Upgraded uses the current level of the state instead of the first. Planned, Parts and Rack imply it.
+	// Upgraded uses the current level of the state instead of the first. Whatever gives all guests disks implies it.
 	Upgraded bool `json:"upgraded,omitempty"`
+	// Disks gives the guests disks in every mode.
+	Disks bool `json:"disks,omitempty"`
 	// Rack cuts the power of all hosts during a failover. Guests then boot from their disks in every mode.
 	Rack Rack `json:"rack,omitzero"`
-	// Hang enables the progress check for the first guest. Like Rack, it gives all guests disks to boot from.
+	// Hang lets a step of the first guest hang. Like Rack, it gives all guests disks to boot from.
 	Hang Hang `json:"hang,omitzero"`
 }
 
-func (s Schedule) allHaveDisks() bool { return s.Planned || s.Parts || s.bootsFromDisks() }
+func (s Schedule) allHaveDisks() bool { return s.Disks || s.Planned || s.Parts || s.bootsFromDisks() }
 
 func (s Schedule) bootsFromDisks() bool { return s.Rack.planned() || s.Hang.planned() }
 
@@ -112,7 +114,10 @@ type Fault struct {
 	Target Target        `json:"target"`
 	Peer   Target        `json:"peer,omitempty"` // of a cut between two
 	VM     int           `json:"vm,omitempty"`
-	Jump   time.Duration `json:"jump_ns,omitempty"` // of a clock
+	Jump   time.Duration `json:"jump_ns,omitempty"`  // of a clock
+	Takes  time.Duration `json:"takes_ns,omitempty"` // of a slow step
+	// Lasts makes the fault outlast Schedule.Calm, until the guests have recovered; see outlast.
+	Lasts bool `json:"lasts,omitempty"`
 }
 
 // Target is a host, by number or by what it is at that moment.

@@ -26,8 +26,9 @@ type session struct {
 	allowance pacing.Allowance
 	deadline  time.Time // for the commit of the captured checkpoint
 
-	ckpt    frame // captured, not committed
-	handing bool  // the guest stands still, and the cluster is asked to give it to the backup
+	ckpt    frame       // captured, not committed
+	ahead   *flushAhead // nil unless a move is requested
+	handing bool        // the guest stands still, and the cluster is asked to give it to the backup
 }
 
 var (
@@ -59,6 +60,10 @@ func (s *session) during(d time.Duration, until func() bool) (in bool, err error
 // Connect waits for the backup's standby.
 func (s *session) Connect(o core.Protection) error {
 	p := s.j.a.p
+	if err := s.j.t.callLibvirt(dialTimeout); err != nil {
+		*s = session{j: s.j}
+		return err
+	}
 	c := s.j.copy()
 	if c == nil {
 		return errors.New("the guest does not run")
@@ -136,7 +141,7 @@ func (s *session) Run() error {
 // restored from its last checkpoint.
 func (s *session) awake() error {
 	for s.c.asleep && s.j.a.p.w.mutant != SleepUnheeded {
-		if s.j.order.Moving {
+		if s.mayMove(s.j.order.Moving) {
 			return protocol.ErrHung
 		}
 		if _, err := s.during(hungTick, nil); err != nil {
@@ -162,6 +167,7 @@ func (s *session) qemu() error {
 // Capture takes a checkpoint: what the guest has sent until now belongs to this epoch.
 func (s *session) Capture(e *protocol.Epoch, stopped func() error) error {
 	w, c := s.j.a.p.w, s.c
+	e.Order.Moving = s.mayMove(e.Order.Moving)
 	asked := s.j.a.p.clock()
 	s.deadline = s.allowance.Begin(asked)
 	if c.asleep || c.crashed {

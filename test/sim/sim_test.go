@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/hamgr/hamgr/test/internal/availability"
 )
 
 // TestSchedules: no schedule breaks an invariant, and none leaves a guest unserved.
@@ -28,6 +30,16 @@ func TestSchedules(t *testing.T) {
 	}
 	if want := int64(n / membershipEvery / 2); sum.Outages < want {
 		t.Errorf("got %d elections after a change of the managers, want at least %d", sum.Outages, want)
+	}
+	for _, situation := range []string{
+		slowMove, slowFailover, slowResume, withoutLibvirt, announcedRestart, outlasted, limitFor(availability.PlannedMove),
+		limitFor(availability.PrimaryFails), limitFor(availability.BackupFails), limitFor(availability.DaemonRestarts),
+	} {
+		for _, mode := range modes {
+			if got := sum.Reached[inMode(situation, mode)]; got < n/1000 {
+				t.Errorf("got %s only %d times, want more", inMode(situation, mode), got)
+			}
+		}
 	}
 	for _, f := range faults {
 		if sum.Faults[f.kind] < n/300 {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -35,6 +36,47 @@ type Stats struct {
 
 	Hangs    int64               `json:"hangs"`    // that met their step
 	Commands map[core.Kind]int64 `json:"commands"` // that were applied
+	// Reached counts the situations below, and the limits that were checked, in each mode.
+	Reached map[string]int64 `json:"reached"`
+}
+
+// These are the situations that the random schedules must reach in each mode.
+const (
+	slowMove         = "a move to a slow disk"
+	slowFailover     = "a failover to a slow disk"
+	slowResume       = "a slow resume"
+	withoutLibvirt   = "a new primary without libvirt"
+	announcedRestart = "an announced restart"
+	outlasted        = "a recovery during a fault that lasts"
+)
+
+func inMode(situation string, mode core.Mode) string {
+	return situation + " in " + string(mode) + " mode"
+}
+
+// reach counts a situation of a protected guest.
+func (g *vm) reach(situation string) {
+	if p := g.agreed(); p != nil {
+		g.w.stats.Reached[inMode(situation, p.Mode)]++
+	}
+}
+
+// countSituations follows each command that has changed a guest.
+func (g *vm) countSituations(was, is *core.Protection, o *order) {
+	if was == nil || is == nil {
+		return
+	}
+	_, slow := g.w.hosts[hostOf(cmp.Or(is.Backup, is.Primary))].suffers(SlowFlush)
+	switch {
+	case o.Kind == core.Move && slow && is.Disks:
+		g.reach(slowMove)
+	case o.Kind == core.FailOver && !o.Planned && slow && is.Disks:
+		g.reach(slowFailover)
+	case o.Kind == core.FailOver && !g.w.hosts[hostOf(is.Primary)].hasLibvirt():
+		g.reach(withoutLibvirt)
+	case o.Kind == core.GoSolo && g.w.ledger.newest().s.PausesForRestart(*was):
+		g.reach(announcedRestart)
+	}
 }
 
 func (s *Stats) add(o Stats) {
@@ -45,7 +87,10 @@ func (s *Stats) add(o Stats) {
 		s.Faults[k] += n
 	}
 	if s.Commands == nil {
-		s.Commands = map[core.Kind]int64{}
+		s.Commands, s.Reached = map[core.Kind]int64{}, map[string]int64{}
+	}
+	for situation, n := range o.Reached {
+		s.Reached[situation] += n
 	}
 	for k, n := range o.Commands {
 		s.Commands[k] += n

@@ -68,6 +68,13 @@ func (t *task) wait(d time.Duration, until func() bool) bool {
 	}
 }
 
+// poll waits until a condition holds that wakes no task, or until the limit has passed.
+func (t *task) poll(limit time.Duration, until func() bool) {
+	for end := t.p.w.now + t.p.local(limit); !until() && t.p.w.now < end; {
+		t.wait(shortest, nil)
+	}
+}
+
 // pause waits for some time between least and most.
 func (t *task) pause(least, most time.Duration) { t.wait(t.p.w.between(least, most), nil) }
 

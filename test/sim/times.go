@@ -32,6 +32,7 @@ const (
 	settleTimeout  = 10 * time.Second
 	hungTick       = 125 * time.Millisecond // a quarter
 	hungTicks      = 8
+	libvirtPoll    = 250 * time.Millisecond
 	disarmTimeout  = 5 * time.Second
 	// watchdog is how long a guest may stand still under a hamgr that runs: captureTimeout,
 	// and the start of an agent.

@@ -31,7 +31,10 @@ type World struct {
 	ledger    ledger   // all that was ever committed
 	active    []active // the schedule's faults
 	stable    bool     // the faults are over
+	outlasts  bool     // only those that last are left
 	healed    time.Duration
+	disturbed time.Duration // when a fault last began or ended, other than a slow step
+	progress  progress
 	away      int                     // Schedule.Away, while it lasts
 	outage    hostSet                 // the hosts that are off for Schedule.Outage
 	look      time.Duration           // when to look again whether all is well
@@ -39,7 +42,6 @@ type World struct {
 	undrained [maxHosts]time.Duration // when the operator may ask for that again
 	well      int                     // looks that found it so, one after the other
 	successor int                     // the host to which the guest of a Rack fails over
-	hungAt    time.Duration           // when Schedule.Hang first took effect
 	harm      *Violation
 	stats     Stats
 }
@@ -156,6 +158,7 @@ func (w *World) begin(s Schedule, m Mutant) {
 	w.net.latency, w.net.jitter, w.net.loss = s.Latency, s.Jitter, s.Loss
 	w.stats.Faults = map[FaultKind]int64{}
 	w.stats.Commands = map[core.Kind]int64{}
+	w.stats.Reached = map[string]int64{}
 	w.active = make([]active, len(s.Faults))
 	for i := range s.Hosts {
 		w.hosts = append(w.hosts, newHost(w, i))

@@ -33,7 +33,7 @@ func (s *writes) Run() error {
 
 // Capture collects the latest writes without pausing the guest.
 func (s *writes) Capture(e *protocol.Epoch, stopped func() error) error {
-	ready := s.isReadyToLeave(e.Order.Moving)
+	ready := s.isReadyToLeave(s.mayMove(e.Order.Moving))
 	if ready && s.j.a.p.w.schedule.VMs[s.j.vm].Migration > 0 { // The switchover of a live migration pauses the guest.
 		return s.session.Capture(e, stopped)
 	}
@@ -102,6 +102,8 @@ func (s *writes) isReadyToLeave(moving bool) bool {
 		return false
 	case hostOf(p.Backup)+1 == w.schedule.Full:
 		failure.Cause = "its backup host has no free memory"
+	case !s.j.a.p.hasLibvirt(), w.schedule.VMs[s.j.vm].Migration > 0 && !w.hosts[hostOf(p.Backup)].hasLibvirt():
+		failure.Cause = errNoLibvirt.Error()
 	case w.schedule.VMs[s.j.vm].Migration > 0:
 		return w.now-s.attempt.began >= w.schedule.VMs[s.j.vm].Migration
 	case !p.MayReboot():
