@@ -254,7 +254,7 @@ func (j *Job) approveMoves(ctx context.Context) {
 		if request != nil {
 			err := j.ports.Await(pending, *request)
 			if err == nil {
-				err = replication.FlushReplica(pending, j.node, j.stats, *request)
+				_, err = replication.FlushReplica(pending, j.node, j.stats, *request)
 			}
 			if err == nil {
 				j.changes.Flush(pending)

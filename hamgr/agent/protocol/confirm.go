@@ -13,6 +13,10 @@ const FlushPatience = 2 * time.Second
 // QuickFlush is the duration below which a flush suggests that the next one ends well within FlushPatience.
 const QuickFlush = FlushPatience / 2
 
+// SlowestFlushBeforeBoot rules out a move by reboot to slower disks. A boot waits for the flush, so the guest would miss
+// the deadline there, and be rebooted again on its old host.
+const SlowestFlushBeforeBoot = core.LostAfter * 3 / 4
+
 // FlushAhead empties the caches before a step that flushes while the guest is paused. It calls flush, which returns its
 // own duration, until that is quick. It also stops when flushes no longer get quicker, because the disk is then merely
 // slow, and waiting would not help. It returns the last duration.

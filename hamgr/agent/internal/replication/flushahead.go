@@ -35,11 +35,11 @@ const (
 	slowDiskRefusals = 8
 )
 
-// FlushReplica returns nil when a guest may be paused for its move, because the backup host's disks respond. It does
-// not hold up a guest whose host is shutting down or failing.
-func FlushReplica(ctx context.Context, n *node.Node, stats *Stats, o core.Protection) error {
+// FlushReplica returns no error when a guest may be paused for its move, because the backup host's disks respond. It
+// also returns how long their last flush took. It does not hold up a guest whose host is shutting down or failing.
+func FlushReplica(ctx context.Context, n *node.Node, stats *Stats, o core.Protection) (time.Duration, error) {
 	if !o.Disks {
-		return nil
+		return 0, nil
 	}
 	note := func(waits bool) { stats.Update(func(now *apiv1.Stats) { now.AwaitsFlush = waits }) }
 	note(true)
@@ -48,17 +48,19 @@ func FlushReplica(ctx context.Context, n *node.Node, stats *Stats, o core.Protec
 	unhurried, stop := whileUnhurried(ctx, n, o)
 	defer stop()
 	backup := n.Host(n.Cluster.State().Nodes[o.Backup])
-	_, err := flushAhead(unhurried, func(ctx context.Context) (time.Duration, error) {
+	took, err := flushAhead(unhurried, func(ctx context.Context) (time.Duration, error) {
 		ms, err := backup.FlushReplica(ctx, o.Domain, o.Generation)
 		return time.Duration(ms) * time.Millisecond, err
 	})
 	switch {
 	case ctx.Err() != nil:
-		return ctx.Err()
-	case err == nil, unhurried.Err() != nil, errors.Is(err, apiv1.ErrNoDomain): // An older host lacks the request.
-		return nil
+		return 0, ctx.Err()
+	case unhurried.Err() != nil, errors.Is(err, apiv1.ErrNoDomain): // An older host lacks the request.
+		return 0, nil
+	case err == nil:
+		return took, nil
 	}
-	return fmt.Errorf("%s has not flushed its replica: %w", o.Backup, err)
+	return 0, fmt.Errorf("%s has not flushed its replica: %w", o.Backup, err)
 }
 
 // whileUnhurried returns a context that ends when the guest's move becomes urgent.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -78,7 +79,7 @@ func TestMoveWaitsForTheFlushOfItsDestination(t *testing.T) {
 				w, began := moveTo(t, &c.backup, c.leaves), time.Now()
 				var shown atomic.Bool
 				time.AfterFunc(time.Millisecond, func() { shown.Store(w.stats.Snapshot().AwaitsFlush) })
-				err := FlushReplica(t.Context(), w.node, w.stats, w.policy)
+				_, err := FlushReplica(t.Context(), w.node, w.stats, w.policy)
 				if took := time.Since(began); took != c.took || (err == nil) != (c.err == "") ||
 					err != nil && !strings.Contains(err.Error(), c.err) {
 					t.Errorf("got %v after %v, want %q after %v", err, took, c.err, c.took)
@@ -165,6 +166,21 @@ func TestMigrationFlushesBothHostsFirst(t *testing.T) {
 					t.Errorf("got %v after %d flushes, want %v after %d", err, flushes.Load(), c.want, c.flushes)
 				}
 			})
+		})
+	}
+}
+
+func TestGuestIsNotRebootedOntoASlowDisk(t *testing.T) {
+	for flush, want := range map[time.Duration]bool{protocol.SlowestFlushBeforeBoot: true, 25 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			w, m, reports := moveTo(t, &slowBackup{flushes: []time.Duration{flush}}, time.Hour), newMove(), &reportLog{}
+			w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: core.Remarks{Moving: true}}}
+			check.Must(t, w.prepareMove(m))
+			w.afterMigrationFailed(m, needsRebootError{"it has a device"})
+			cause := reports.commands[0].Cause // The fixture has no QEMU, so a shutdown fails too.
+			if got := m.reboot.Load() != nil; got != want || strings.Contains(cause, "h2, whose disks take 25s") == want {
+				t.Errorf("got a shutdown: %t, and the cause %q, with flushes of %v", got, cause, flush)
+			}
 		})
 	}
 }

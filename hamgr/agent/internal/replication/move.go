@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -42,6 +43,7 @@ type move struct {
 	reboot atomic.Pointer[string] // why the guest is rebooted instead of migrated, if it is
 
 	withdrawn chan struct{} // closed when the cluster no longer requests the move
+	flushTime time.Duration // how long the destination's last flush took
 }
 
 func newMove() *move {
@@ -93,10 +95,10 @@ func (w *diskWrites) runMove(m *move) {
 }
 
 // prepareMove takes the slow steps of a migration or a reboot while the guest still runs.
-func (w *diskWrites) prepareMove(m *move) error {
+func (w *diskWrites) prepareMove(m *move) (err error) {
 	requested, cancel := wait.WithEvents(w.ctx, m.withdrawn)
 	defer cancel()
-	if err := FlushReplica(requested, w.node, w.stats, w.policy); err != nil {
+	if m.flushTime, err = FlushReplica(requested, w.node, w.stats, w.policy); err != nil {
 		return err
 	}
 	unhurried, stop := whileUnhurried(requested, w.node, w.policy)
@@ -116,6 +118,9 @@ func (w *diskWrites) afterMigrationFailed(m *move, err error) {
 		return
 	case needsReboot && !p.MayReboot():
 		failure.NeedsReboot = true
+	case needsReboot && m.flushTime > protocol.SlowestFlushBeforeBoot:
+		failure.Cause = fmt.Sprintf("it would have to boot on %s, whose disks take %v for a flush", w.policy.Backup,
+			m.flushTime.Round(time.Second))
 	case needsReboot:
 		w.log.Info("shutting the guest down to boot it on its backup host", "why", reboot.why)
 		m.reboot.Store(&reboot.why)
