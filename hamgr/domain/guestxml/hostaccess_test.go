@@ -45,3 +45,20 @@ func TestHostAccess(t *testing.T) {
 		}
 	}
 }
+
+// FuzzHostAccess checks that nothing else in a definition can hide a device that reaches the host.
+func FuzzHostAccess(f *testing.F) {
+	f.Add(withDevices("<os><kernel>/usr/share/../x</kernel></os>", fileDisk("vda", "/own", "<readonly/>")))
+	f.Add(withDevices("<q:commandline><q:arg value='-global'/></q:commandline>", "<serial><log file=''/></serial>"))
+	f.Fuzz(func(t *testing.T, xml string) {
+		tree, err := ReadTree(xml)
+		if err != nil {
+			return
+		}
+		before := len(tree.HostAccess("/own"))
+		tree.CreateElement("devices").CreateElement("hostdev")
+		if after := len(tree.HostAccess("/own")); after != before+1 {
+			t.Fatalf("got %d accesses with another host device, want %d", after, before+1)
+		}
+	})
+}
