@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -41,7 +42,8 @@ func (d *Disks) continueIn(dir string) error {
 		return fmt.Errorf("remove its outdated files: %w", err)
 	}
 	for i, disk := range d.disks {
-		if err := os.Truncate(d.Path(i), int64(disk.Size)); err != nil {
+		truncate := func(path string) error { return os.Truncate(path, int64(disk.Size)) }
+		if err := safepath.With(DataOf(d.Path(i)), truncate); err != nil {
 			return err
 		}
 	}

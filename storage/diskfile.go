@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -64,7 +65,7 @@ func newDiskFile(path, pool string, disk wire.Disk) (*diskFile, error) {
 
 // openDiskFile opens one that newDiskFile has made for the same disk.
 func openDiskFile(path string, disk wire.Disk) (*diskFile, error) {
-	f, err := os.OpenFile(DataOf(path), os.O_RDWR, 0) // Errors then name the file system that has failed.
+	f, err := safepath.OpenFile(DataOf(path), os.O_RDWR, 0) // Errors then name the file system that has failed.
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +259,7 @@ func control(f *os.File, name string, call func(fd int) error) error {
 
 // syncFile flushes a file that is not open any more. Use it only where the descriptor that wrote is gone.
 func syncFile(path string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	f, err := safepath.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -109,7 +110,7 @@ func (d *Disks) markFailed(cause error) (recorded bool) {
 	if !d.whole {
 		return true // a replica without a commit is never booted, so there is nothing to record
 	}
-	f, fileErr := os.OpenFile(filepath.Join(d.dir, failedName), os.O_WRONLY|os.O_CREATE, 0o600)
+	f, fileErr := safepath.OpenFile(filepath.Join(d.dir, failedName), os.O_WRONLY|os.O_CREATE, 0o600)
 	if fileErr == nil {
 		defer f.Close()
 		fileErr = durable.SyncDir(d.dir)

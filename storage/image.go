@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 	"golang.org/x/sys/unix"
 )
@@ -26,16 +27,31 @@ type image struct {
 	changed bits     // the pages written since Replica.TrackOtherPages; nil before
 }
 
-// openImage opens or creates the file of an image. It allocates no memory.
-//
-// QEMU has already allocated huge pages and locked memory, on the right NUMA nodes. These pages count as written, and
-// are overwritten in place: if they were freed, another process could take them, and their replacements would not be
-// locked. Any other file is emptied.
-func openImage(path string, size uint64) (_ *image, err error) {
+// openImage opens the file of a block that QEMU shares.
+func openImage(path string, size uint64) (*image, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
+	return imageIn(f, size)
+}
+
+// newImage creates the file of any other block. It never reuses a file, which another user might have open.
+func newImage(path string, size uint64) (*image, error) {
+	_ = safepath.Beside(path, os.Remove) // If something remains, the next call reports it.
+	f, err := safepath.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	return imageIn(f, size)
+}
+
+// imageIn returns an image that owns f. It allocates no memory.
+//
+// QEMU has already allocated huge pages and locked memory, on the right NUMA nodes. These pages count as written, and
+// are overwritten in place: if they were freed, another process could take them, and their replacements would not be
+// locked. Any other file is emptied.
+func imageIn(f *os.File, size uint64) (_ *image, err error) {
 	defer func() {
 		if err != nil {
 			f.Close()

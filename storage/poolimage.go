@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/poolmarker"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // poolIDFor returns the ID for the name of a new image in the directory pool. A staging overlay has that of its image,
@@ -29,7 +30,7 @@ func poolIDFor(path, pool string) (string, error) {
 func createImage(path, pool string) (*os.File, error) {
 	const flags = os.O_RDWR | os.O_CREATE | os.O_EXCL
 	if pool == "" {
-		return os.OpenFile(path, flags, 0o600)
+		return safepath.OpenFile(path, flags, 0o600)
 	}
 	id, err := poolIDFor(path, pool)
 	if err != nil {
@@ -38,13 +39,13 @@ func createImage(path, pool string) (*os.File, error) {
 	data := filepath.Join(pool, poolmarker.ImageName(filepath.Base(path), id))
 
 	// An earlier attempt may have created the directory, and failed to flush it.
-	if err := errors.Join(os.MkdirAll(pool, 0o711), durable.SyncDir(filepath.Dir(pool))); err != nil {
+	if err := errors.Join(safepath.MkdirAll(pool, 0o711), durable.SyncDir(filepath.Dir(pool))); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(os.Symlink(data, path), durable.SyncDir(filepath.Dir(path))); err != nil {
 		return nil, err
 	}
-	f, err := os.OpenFile(data, flags, 0o600)
+	f, err := safepath.OpenFile(data, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}

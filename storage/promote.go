@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // promotionWait is how long Keep waits for the device. A healthy one needs less.
@@ -72,7 +73,7 @@ func sealPromoted(dir string) error {
 	if info.State == Unknown {
 		return info.Err
 	}
-	mark, err := os.OpenFile(filepath.Join(dir, promotedMark), os.O_WRONLY, 0)
+	mark, err := safepath.OpenFile(filepath.Join(dir, promotedMark), os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

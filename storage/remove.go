@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -85,7 +86,7 @@ func withdrawClaims(dir string) error {
 			return err
 		}
 	}
-	mark, err := os.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	mark, err := safepath.OpenFile(filepath.Join(dir, replicaMark), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if isFull(err) && Inspect(dir).Role == RolePrimary { // A full disk must not prevent a deletion.
 		return nil
 	}

@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -92,13 +92,17 @@ func OpenReplica(dir string, id Identity, layout wire.Layout, shared map[string]
 			return nil, fmt.Errorf("storage: %s has no RAM block %q, only %s", id.Domain, name, strings.Join(names, ", "))
 		}
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safepath.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("storage: replica of %s: %w", id.Domain, err)
 	}
 	r := &Replica{id: id, dir: dir, layout: layout, shared: shared, frozen: id.Generation}
 	for i, b := range layout.Blocks {
 		r.stage.share += b.Size / stageShare
-		f, err := openImage(cmp.Or(shared[b.Name], r.path(i)), b.Size)
+		open, path := openImage, shared[b.Name]
+		if path == "" {
+			open, path = newImage, r.path(i)
+		}
+		f, err := open(path, b.Size)
 		if err != nil {
 			return nil, errors.Join(r.noMemory(b, err), r.Discard())
 		}

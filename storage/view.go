@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -42,9 +43,9 @@ func (d *Disks) View() (*View, error) {
 
 	v := &View{replica: d, buffer: buffer}
 	for i := range d.disks {
-		f, err := os.OpenFile(d.Path(i), os.O_RDONLY|unix.O_DIRECT, 0)
+		f, err := safepath.OpenFile(d.Path(i), os.O_RDONLY|unix.O_DIRECT, 0)
 		if errors.Is(err, unix.EINVAL) { // The file system has no direct I/O, such as tmpfs before Linux 6.6.
-			f, err = os.Open(d.Path(i))
+			f, err = safepath.Open(d.Path(i))
 		}
 		if err != nil {
 			v.Close()

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/serve"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -53,6 +54,9 @@ func rescueGuests(ctx context.Context, cfg config.Config, cause error) error {
 
 // modifiedGuests returns the guests that hamgr has changed on this host, and that may therefore wait for the daemon.
 func modifiedGuests(cfg config.Config) []string {
+	if safepath.RefusePlanted(cfg.DataDir) != nil {
+		return nil
+	}
 	changes, _ := node.ReadChanges(cfg.DataDir) // Without a readable record, no guest is known to wait.
 	return slices.Sorted(maps.Keys(changes))
 }

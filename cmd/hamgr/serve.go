@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/hamgr/serve/host"
 	"github.com/hamgr/hamgr/internal/logs"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 func (a *app) serve() *cobra.Command {
@@ -37,7 +38,11 @@ func (a *app) serve() *cobra.Command {
 				}
 				return cfg, err
 			}
-			err := config.Run(cmd.Context(), path, cmp.Or(flags.DataDir, config.Default().DataDir), load, func(cfg config.Config) error {
+			dataDir := cmp.Or(flags.DataDir, config.Default().DataDir)
+			if err := safepath.RefusePlanted(dataDir); err != nil { // config.Run may load settings from there.
+				return fmt.Errorf("--data: %w", err)
+			}
+			err := config.Run(cmd.Context(), path, dataDir, load, func(cfg config.Config) error {
 				last = cfg
 				logs.RedirectGlobals(serve.Log(cfg))
 				if cfg.Witness {

@@ -51,10 +51,11 @@ func (a *Agent) Check(ctx context.Context) []apiv1.CheckResult {
 		checkBridges(ctx),
 		[]apiv1.CheckResult{
 			checkResult("memory", a.node.CheckMemory(64<<20), "memory is available for replicas",
-				"free some memory, and make sure that "+a.node.MemoryDir+" is on a tmpfs"),
+				"free some memory, and make sure that "+a.node.MemoryDir+" is on a tmpfs and belongs to root"),
 			checkResult("disks", a.checkDisks(ctx), a.node.DiskDir+" can store replica disks",
 				"set disk_dir"+config.InFile),
 		},
+		hostcheck.Directories(ctx, a.node.DiskDir, a.node.DataDir, a.node.RunDir),
 	)
 }
 

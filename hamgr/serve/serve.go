@@ -50,6 +50,9 @@ func Run(ctx context.Context, cfg config.Config, version string, role Role) erro
 	for _, warning := range cfg.Warnings() {
 		log.Warn("a setting is probably a mistake: " + warning.String())
 	}
+	if err := checkDirectories(cfg, log); err != nil {
+		return err
+	}
 	id, err := config.NodeID(cfg.DataDir)
 	if err != nil {
 		return err

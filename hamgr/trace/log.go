@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // maxFileSize is the size at which a file is rotated. A trace takes about twice this space at most.
@@ -37,12 +40,12 @@ func Open(path, node string, log *slog.Logger) (*Log, error) {
 }
 
 func (l *Log) openLocked() error {
-	f, err := os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
+	f, err := safepath.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
 	st, err := f.Stat()
-	if err == nil {
+	if err = cmp.Or(err, safepath.RefusePlanted(l.path)); err == nil {
 		l.file, l.size = f, st.Size()
 		err = l.trimPartialLineLocked()
 	}

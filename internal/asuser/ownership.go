@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/hamgr/hamgr/internal/safepath"
 	"golang.org/x/sys/unix"
 )
 
@@ -33,9 +34,9 @@ func (u User) tryNewFile(dir string) error {
 
 // Give makes u the owner of a file. Where the owner cannot be changed, it is enough that u can read and write the file.
 func (u User) Give(path string) error {
-	refused := os.Chown(path, u.UID, u.GID)
-	if refused == nil {
-		return nil
+	refused := safepath.With(path, func(pinned string) error { return os.Chown(pinned, u.UID, u.GID) })
+	if refused == nil || errors.Is(refused, safepath.ErrPlanted) {
+		return refused
 	}
 
 	if u.Do(func() error { return unix.Faccessat(unix.AT_FDCWD, path, unix.R_OK|unix.W_OK, unix.AT_EACCESS) }) != nil {

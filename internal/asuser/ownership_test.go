@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/asuser/squash"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -58,5 +59,16 @@ func TestCreatorLeavesNoFileOpen(t *testing.T) {
 		if path, _ := os.Readlink(fd); strings.HasPrefix(path, dir+"/") {
 			t.Errorf("got the open file %s, want none", path)
 		}
+	}
+}
+
+func TestGiveFollowsNoPlantedLink(t *testing.T) {
+	check.NeedRoot(t)
+	dir, u := t.TempDir(), asuser.User{UID: 65534, GID: 65534}
+	check.Must(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o711), os.WriteFile(dir+"/file", nil, 0o600), os.Chmod(dir+"/file", 0o666)))
+	check.Must(t, errors.Join(os.Symlink("file", dir+"/link"), os.Lchown(dir+"/link", u.UID, u.GID)))
+
+	if err := u.Give(dir + "/link"); !errors.Is(err, safepath.ErrPlanted) || asuser.OwnerOf(dir+"/file") == u {
+		t.Errorf("got %v and the owner %v, want ErrPlanted and root", err, asuser.OwnerOf(dir+"/file"))
 	}
 }

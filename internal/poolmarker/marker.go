@@ -11,16 +11,19 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // Name is the name of the marker in a pool's directory.
 const Name = ".hamgr-pool"
+
+// maxSize limits a marker. It leaves room for the adopted images of 4,000 guests.
+const maxSize = 16 << 20
 
 // ErrDamaged means that a marker cannot be parsed.
 var ErrDamaged = errors.New("is damaged")
@@ -46,7 +49,7 @@ func NewID() string { return rand.Text()[:8] }
 // Load reads the marker of the pool in dir. A missing marker is not an error.
 func Load(dir string) (m Marker, found bool, err error) {
 	path := filepath.Join(dir, Name)
-	text, err := os.ReadFile(path)
+	text, err := safepath.ReadFile(path, maxSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Marker{}, false, nil
 	}

@@ -93,8 +93,20 @@ func fileFilter() []unix.SockFilter {
 // pathOf returns the file of a call, or "" if its descriptor is not open.
 func pathOf(n Notification) string {
 	if i := fileCalls[n.Call].path; i > 0 {
-		return n.StringAt(n.Args[i])
+		return unpinned(n.StringAt(n.Args[i]))
 	}
 	path, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", int32(n.Args[0])))
 	return path
+}
+
+// unpinned returns the real name of a path that package safepath has pinned to a descriptor.
+func unpinned(path string) string {
+	const descriptors = "/proc/self/fd/"
+	rest, pinned := strings.CutPrefix(path, descriptors)
+	fd, below, _ := strings.Cut(rest, "/")
+	if !pinned {
+		return path
+	}
+	target, _ := os.Readlink(descriptors + fd)
+	return filepath.Join(target, below)
 }

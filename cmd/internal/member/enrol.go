@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/netip"
 	"os"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // join redeems the token, and stores the node's certificate and the settings that it receives from the cluster.
@@ -63,8 +65,12 @@ func join(
 	return settings, config.WriteKnown(cfg.Identity, settings)
 }
 
-// CheckNotMember returns an error if this machine is a node of a cluster, or still has the Raft log of one.
+// CheckNotMember returns an error if this machine is a node of a cluster, or still has the Raft log of one. It
+// also refuses a directory for the keys that another user has prepared.
 func CheckNotMember(cfg config.Config) error {
+	if err := safepath.RefusePlanted(cfg.Identity); err != nil {
+		return fmt.Errorf("identity: %w", err)
+	}
 	raftDir := serve.RaftDir(cfg.DataDir)
 	if identity.Exists(cfg.Identity) {
 		return apiv1.Failure(apiv1.CodeConflict,

@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/internal/logs"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // LogLevelUsage describes the --log-level flag.
@@ -42,6 +44,9 @@ run the printed command here.`,
 				return cfg, cfg.Validate()
 			}
 			dataDir := cmp.Or(l.DataDir, config.Default().DataDir)
+			if err := safepath.RefusePlanted(dataDir); err != nil { // config.Run may load settings from there.
+				return fmt.Errorf("--data: %w", err)
+			}
 			return config.Run(cmd.Context(), l.Path, dataDir, load, func(cfg config.Config) error {
 				logs.RedirectGlobals(serve.Log(cfg))
 				return serve.Run(cmd.Context(), cfg, a.Version(), serve.Witness{})

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -201,8 +200,8 @@ func IP(a net.Addr) netip.Addr {
 
 // CheckMemory refuses a replica of a guest that would not fit into the memory of this host.
 func (n *Node) CheckMemory(need uint64) error {
-	if err := os.MkdirAll(n.MemoryDir, 0o755); err != nil {
-		return err
+	if err := n.claimMemoryDir(); err != nil {
+		return fmt.Errorf("memory_dir: %w", err)
 	}
 	free, err := FreeMemory()
 	if err == nil && need > free {

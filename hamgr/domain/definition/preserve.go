@@ -11,8 +11,8 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/durable"
 )
 
 // A host may have an older copy of a guest, with saved memory and UEFI variables of its own. Those are replaced when
@@ -57,11 +57,11 @@ func PreserveNVRAM(h *virt.Host, d *libvirtxml.Domain) error {
 		return nil
 	}
 	return preserveFile(h, d.UUID, path, func(from, to string) error {
-		data, err := os.ReadFile(from)
+		data, err := image.ReadStateFile(from)
 		if err != nil {
 			return err
 		}
-		return durable.Replace(to, data)
+		return image.WriteStateFile(to, data)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -20,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // A restore takes effect when libvirt accepts the new definition. The images and the UEFI variables are new files, so
@@ -134,14 +136,15 @@ func (p *RestorePlan) Undo(ctx context.Context, r Replaced) error {
 
 // writeVariables stores the UEFI variables in a new file, and returns its path.
 func (p *RestorePlan) writeVariables() (string, error) {
-	if err := os.MkdirAll(p.nvramDir, 0o711); err != nil {
+	if err := safepath.MkdirAll(p.nvramDir, 0o711); err != nil {
 		return "", err
 	}
 	extension := ".fd"
 	if p.tree.FindElement("os/nvram").SelectAttrValue("format", "") == "qcow2" {
 		extension = ".qcow2"
 	}
-	f, err := os.CreateTemp(p.nvramDir, p.fileName()+"_VARS-*"+extension)
+	name := fmt.Sprint(p.fileName(), "_VARS-", rand.Uint32(), extension)
+	f, err := safepath.OpenFile(filepath.Join(p.nvramDir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", err
 	}

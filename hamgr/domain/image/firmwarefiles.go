@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -36,9 +37,13 @@ func ReadFirmwareFiles(variablesPath, tpmPath string) (*wire.Firmware, error) {
 	return &wire.Firmware{Variables: variables, TPM: tpm}, nil
 }
 
+// maxStateFile limits a file with UEFI variables or a TPM state. The largest variable store has 64 MiB, and may be a
+// qcow2 image.
+const maxStateFile = 65 << 20
+
 // ReadStateFile reads UEFI variables or a TPM state. It returns nil if path is empty or the file does not exist.
 func ReadStateFile(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
+	data, err := safepath.ReadFile(path, maxStateFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -47,17 +52,17 @@ func ReadStateFile(path string) ([]byte, error) {
 
 // WriteStateFile atomically replaces a file with UEFI variables or a TPM state, and creates its directory if necessary.
 func WriteStateFile(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU and swtpm run as other users.
+	if err := safepath.MkdirAll(filepath.Dir(path), 0o711); err != nil { // QEMU and swtpm run as other users.
 		return err
 	}
-	return durable.Replace(path, data)
+	return safepath.Beside(path, func(pinned string) error { return durable.Replace(pinned, data) })
 }
 
 // WriteTPMState replaces the permanent state of a TPM. It also removes the two files in which swtpm keeps the volatile
 // state of a suspended TPM, because they belong to the old state.
 func WriteTPMState(path string, data []byte) error {
 	for _, extension := range []string{"volatilestate", "savestate"} {
-		err := os.Remove(strings.TrimSuffix(path, "permall") + extension)
+		err := safepath.Beside(strings.TrimSuffix(path, "permall")+extension, os.Remove)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -39,7 +40,7 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 	if err != nil && (variables.Image.Format == "raw" || variables.Image.Format == "file") {
 		h.Log.Info("reading the UEFI variables from their file", "domain", i.Name, "cause", err)
 		at = 0
-		f, err = os.Open(variables.Image.File)
+		f, err = safepath.Open(variables.Image.File)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the UEFI variables: %w", err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -97,7 +98,7 @@ func createOverlayFiles(ctx context.Context, h *virt.Host, name, dir string, pat
 		if err := storage.Record(dir, filepath.Base(path)); err != nil {
 			return fmt.Errorf("directory for overlays: %w", err)
 		}
-		f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
+		f, err := safepath.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 		if err != nil {
 			return fmt.Errorf("create an overlay file: %w", err)
 		}

@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -31,7 +33,8 @@ func CheckDiskDir(ctx context.Context, dir, oldReplicas string, disks []image.Di
 }
 
 func checkDiskDir(dir, oldReplicas string, needed uint64) (found finding.List, err error) {
-	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it, but not to list it.
+	// QEMU's user must be able to traverse it, but not to list it.
+	if err := cmp.Or(safepath.MkdirAll(dir, 0o711), safepath.RefusePlanted(dir)); err != nil {
 		return nil, fmt.Errorf("directory for disks: %w", err)
 	}
 	var fs unix.Statfs_t

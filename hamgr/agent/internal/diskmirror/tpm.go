@@ -3,11 +3,11 @@ package diskmirror
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -49,7 +49,7 @@ func (t *tpm) send(put func(wire.DiskWrite) error) error {
 	if t.path == "" {
 		return nil
 	}
-	f, err := os.Open(t.path)
+	f, err := safepath.Open(t.path)
 	if errors.Is(err, fs.ErrNotExist) && t.sent != nil { // libvirt removes the file when a transient guest stops.
 		return nil
 	}
@@ -64,7 +64,7 @@ func (t *tpm) send(put func(wire.DiskWrite) error) error {
 	}
 	t.sent = f
 
-	data, err := io.ReadAll(f)
+	data, err := safepath.ReadAll(f, wire.FileDisk)
 	if err != nil {
 		return fmt.Errorf("send the guest's TPM state: %w", err)
 	}

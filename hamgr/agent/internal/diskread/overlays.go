@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/qcow2"
@@ -43,7 +44,7 @@ func NewOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *Overlays, 
 	if err := os.RemoveAll(o.dir); err != nil {
 		return o, fmt.Errorf("remove the files of an earlier rehearsal: %w", err)
 	}
-	if err := os.MkdirAll(n.DiskDir, 0o711); err != nil {
+	if err := safepath.MkdirAll(n.DiskDir, 0o711); err != nil {
 		return o, err
 	}
 	if err := os.Mkdir(o.dir, 0o700); err != nil {
@@ -74,7 +75,7 @@ func emptyImage(f *os.File, size uint64) error {
 }
 
 func (o *Overlays) write(name string, fill func(*os.File) error) error {
-	f, err := os.OpenFile(filepath.Join(o.dir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	f, err := safepath.OpenFile(filepath.Join(o.dir, name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -87,13 +88,13 @@ func (o *Overlays) serve(exports []nbd.Export) (err error) {
 	if o.listener, err = net.Listen("unix", o.socket); err != nil {
 		return err
 	}
-	if err := os.Chmod(o.socket, 0o600); err != nil {
+	if err := safepath.Chmod(o.socket, 0o600); err != nil {
 		return err
 	}
 
 	// A failed read is kept in o.err, so the error of a connection adds nothing.
 	go node.ServeEach(o.ctx, o.listener, func(conn net.Conn) { _ = nbd.ServeExports(conn, exports) })
-	return os.Chmod(o.dir, 0o711) // QEMU's user must be able to traverse it.
+	return safepath.Chmod(o.dir, 0o711) // QEMU's user must be able to traverse it.
 }
 
 // Over makes a snapshot of disks the backing data of the overlays. It shows the commit at which begin is called.
@@ -168,7 +169,7 @@ func (o *Overlays) Close() {
 func RemoveRehearsal(n *node.Node) {
 	for _, dir := range []string{n.DiskDir, n.MemoryDir} {
 		if dir != "" {
-			_ = os.RemoveAll(filepath.Join(dir, RehearsalDir))
+			_ = safepath.Beside(filepath.Join(dir, RehearsalDir), os.RemoveAll)
 		}
 	}
 }

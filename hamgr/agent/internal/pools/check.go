@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -65,6 +66,15 @@ func examine(ctx context.Context, n *node.Node, dir string) (core.Pool, error) {
 		return core.Pool{}, err
 	}
 	return Describe("", dir, storage.FileSystemOf(dir)), nil
+}
+
+// checkOwner refuses a guest's directory in a pool if another user has prepared it. The pool itself often belongs to
+// QEMU's user.
+func checkOwner(ctx context.Context, dir string) error {
+	_, err := storageid.Call(ctx, "the owner of "+dir, func() (struct{}, error) {
+		return struct{}{}, safepath.RefusePlanted(dir)
+	})
+	return err
 }
 
 // checkSpace applies the checks of disk_dir to a pool.

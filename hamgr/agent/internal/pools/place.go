@@ -30,7 +30,7 @@ func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Di
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
-	// take returns the pool for a disk and its directory, and counts the disk against the pool's space.
+	// take returns the pool for a disk and the guest's directory in it, and counts the disk against the pool's space.
 	placed := map[storage.FileSystem][]image.Disk{}
 	take := func(d wire.Disk) (name, dir string, err error) {
 		all, err := list()
@@ -48,8 +48,12 @@ func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Di
 		if err := checkSpace(ctx, all[name].Dir, n.Disks().GuestDir(g), together); err != nil {
 			return name, "", err
 		}
+		dir = filepath.Join(all[name].Dir, g.Name+storage.PoolSuffix)
+		if err := checkOwner(ctx, dir); err != nil {
+			return name, "", err
+		}
 		placed[on] = together
-		return name, all[name].Dir, nil
+		return name, dir, nil
 	}
 
 	for _, d := range disks {
@@ -60,7 +64,7 @@ func Place(ctx context.Context, n *node.Node, g diskstore.Guest, disks []wire.Di
 			if err != nil {
 				place.PassedOver, place.Warning = err.Error(), !errors.Is(err, errSameFileSystem)
 			} else {
-				place.Dir = filepath.Join(dir, g.Name+storage.PoolSuffix)
+				place.Dir = dir
 			}
 		}
 		places = append(places, place)

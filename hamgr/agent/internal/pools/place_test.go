@@ -190,3 +190,20 @@ func TestForNewCopyUsesOnlyAPoolThatItCanMark(t *testing.T) {
 		})
 	}
 }
+
+func TestPoolOfAnotherUserIsUsedUnlessItHasAPlantedLink(t *testing.T) {
+	h := newHost(t)
+	ssd := h.mount("ssd")
+	h.addPool("ssd", "dir", ssd)
+	check.Must(t, os.Chown(ssd, 65534, 65534))
+	disks := []wire.Disk{{Target: "vda", Size: mib, Pool: "ssd"}}
+	if p := Place(t.Context(), h.Node, guest, disks)[0]; !p.InPool() {
+		t.Errorf("got %+v, want the pool", p)
+	}
+
+	link := filepath.Join(ssd, guest.Name+storage.PoolSuffix)
+	check.Must(t, errors.Join(os.Symlink(h.dir, link), os.Lchown(link, 65534, 65534)))
+	if p := Place(t.Context(), h.Node, guest, disks)[0]; p.InPool() || !strings.Contains(p.PassedOver, "planted") {
+		t.Errorf("got %+v, want disk_dir because of the link", p)
+	}
+}

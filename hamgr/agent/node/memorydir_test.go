@@ -1,0 +1,36 @@
+package node
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/safepath"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestWhichMemoryDirsAreUsed(t *testing.T) {
+	check.NeedRoot(t)
+	shm := t.TempDir()
+	check.Must(t, unix.Chmod(shm, 0o1777))
+	defer func(dir string) { defaultMemoryDir = dir }(defaultMemoryDir)
+	defaultMemoryDir = filepath.Join(shm, "hamgr")
+	for _, name := range []string{"hamgr", "taken", "replicas"} {
+		check.Must(t, errors.Join(os.Mkdir(filepath.Join(shm, name), 0o777), os.Chown(filepath.Join(shm, name), 65534, 0)))
+	}
+
+	for dir, want := range map[string]error{
+		defaultMemoryDir: nil, shm: nil, shm + "/new": nil, shm + "/taken": safepath.ErrPlanted,
+	} {
+		n := Node{Config: Config{MemoryDir: dir}}
+		if err := n.CheckMemory(0); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", dir, err, want)
+		}
+		if info, err := os.Stat(dir + "/replicas"); want == nil && (err != nil || info.Mode().Perm() != 0o700) {
+			t.Errorf("%s: got %v (%v), want a private directory for replicas", dir, info, err)
+		}
+	}
+}
