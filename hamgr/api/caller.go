@@ -44,6 +44,7 @@ func ConnContext(ctx context.Context, conn net.Conn) context.Context {
 func (s *Server) guarded(m *http.ServeMux, routes map[string]route) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := m.Handler(r)
+		r = limitValues(r, routes[pattern])
 		err := authorizeUser(w, r, routes[pattern])
 		if err == nil {
 			err = s.authorizePeer(w, r, routes[pattern])

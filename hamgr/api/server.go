@@ -144,12 +144,12 @@ func body(w http.ResponseWriter, r *http.Request, limit int64) (json.RawMessage,
 	if !json.Valid(in) {
 		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the request is not JSON: %.80q", in)
 	}
-	return in, nil
+	return in, checkValues(r, in)
 }
 
 func decode(in json.RawMessage, out any) error {
 	if err := json.Unmarshal(in, out); err != nil {
-		return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid request: %v", err)
+		return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid request: %.300v", err)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/storage/qcow2"
 )
@@ -23,7 +24,7 @@ func (b Backup) record(result error) error {
 		return result
 	}
 	return asuser.ForDirectory(b.Dir).Do(func() error {
-		if err := durable.Replace(b.path(damagedFile), []byte(result.Error()+"\n")); err != nil && !b.markEmpty() {
+		if err := replaceFile(b.path(damagedFile), []byte(result.Error()+"\n")); err != nil && !b.markEmpty() {
 			return fmt.Errorf("%w (%s could not be marked as damaged: %w)", result, b.Name(), err)
 		}
 		return result
@@ -32,7 +33,7 @@ func (b Backup) record(result error) error {
 
 // markEmpty creates a marker without a reason. That usually works on a full file system, which is about to be pruned.
 func (b Backup) markEmpty() (marked bool) {
-	f, err := os.OpenFile(b.path(damagedFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := safepath.OpenFile(b.path(damagedFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	return err == nil && errors.Join(f.Close(), durable.SyncDir(b.Dir)) == nil
 }
 

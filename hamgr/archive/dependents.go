@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/asuser"
-	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
@@ -30,7 +29,7 @@ func (b Backup) notifyParent() error {
 	if marker == "" {
 		return nil
 	}
-	err := asuser.OrOwner(marker, func() error { return durable.Replace(marker, []byte(b.Dir+"\n")) })
+	err := asuser.OrOwner(marker, func() error { return replaceFile(marker, []byte(b.Dir+"\n")) })
 	if err != nil && !errors.Is(err, unix.EROFS) {
 		return fmt.Errorf("record the new backup in its parent: %w", err)
 	}

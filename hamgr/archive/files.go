@@ -3,13 +3,14 @@ package archive
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // On a share with root_squash, root may have no rights in a backup directory. Functions that read therefore fall back
@@ -20,7 +21,15 @@ func readDir(dir string) ([]os.DirEntry, error) { return asuser.Read(dir, os.Rea
 func evalSymlinks(path string) (string, error)  { return asuser.Read(path, filepath.EvalSymlinks) }
 
 func removeFile(path string) error {
-	return asuser.OrOwner(path, func() error { return os.Remove(path) })
+	return asuser.OrOwner(path, func() error { return safepath.Beside(path, os.Remove) })
+}
+
+// The owner of a backup directory can replace anything in it with a link, even while root is writing a backup.
+
+func removeAll(path string) error { return safepath.Beside(path, os.RemoveAll) }
+
+func replaceFile(path string, data []byte) error {
+	return safepath.Beside(path, func(pinned string) error { return durable.Replace(pinned, data) })
 }
 
 func exists(path string) bool {
@@ -49,21 +58,34 @@ func openRegular(path string, flag int) (*os.File, error) {
 	return f, nil
 }
 
-// maxSmallFile limits the files that are read into memory. The largest UEFI variable store has 64 MiB.
-const maxSmallFile = 64 << 20
+// The limits of the files that are read into memory.
+const (
+	// maxManifest is more than the 600 KiB that maxDisks disks take, with their files and the longest names.
+	maxManifest = 1 << 20
+	// maxDefinition is twice the largest frame, in which a definition reaches the backup host.
+	maxDefinition = 8 << 20
+	// maxFirmware is the size of the largest UEFI variable store.
+	maxFirmware = 64 << 20
+)
 
-// readSmall returns the content of a regular file of at most maxSmallFile bytes.
+func sizeLimit(name string) int64 {
+	switch name {
+	case nvramFile, tpmFile:
+		return maxFirmware
+	case originalFile, xmlFile:
+		return maxDefinition
+	}
+	return maxManifest // The markers are smaller still.
+}
+
+// readSmall returns the content of a regular file that is within the limit for its name.
 func readSmall(path string) ([]byte, error) {
 	f, err := openRegular(path, os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxSmallFile+1))
-	if len(data) > maxSmallFile {
-		return nil, fmt.Errorf("%s is larger than %d MiB", path, maxSmallFile>>20)
-	}
-	return data, err
+	return safepath.ReadAll(f, sizeLimit(filepath.Base(path)))
 }
 
 // dropCache evicts a file from the page cache. The guests on this host need the memory, and a verification has to

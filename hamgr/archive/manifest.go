@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // Open reads the manifest of the backup in dir. The error is fs.ErrNotExist if there is no manifest.
@@ -55,7 +57,13 @@ func (b Backup) manifest() ([]byte, error) {
 	return text, nil
 }
 
+// maxManifestValues is more than a manifest with maxDisks disks has. Each disk takes 13, and one if it is missing.
+const maxManifestValues = 32 * maxDisks
+
 func parseManifest(text []byte) (b Backup, err error) {
+	if err := safetext.CheckJSON(text, maxManifestValues); err != nil {
+		return b, damage(err)
+	}
 	if err := json.Unmarshal(text, &b); err != nil {
 		return b, damage(err)
 	}

@@ -45,7 +45,7 @@ func removeAbandoned(dir string) {
 		switch {
 		case !e.IsDir():
 		case strings.HasPrefix(e.Name(), prunedPrefix):
-			_ = os.RemoveAll(path)
+			_ = removeAll(path)
 		case isPartial(e.Name()) && time.Since(lastChange(path)) >= abandonedAfter:
 			removeUnlocked(path, os.O_RDONLY)
 		}
@@ -60,7 +60,7 @@ func removeUnlocked(path string, flag int) {
 	}
 	defer f.Close()
 	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-		_ = os.RemoveAll(path)
+		_ = removeAll(path)
 	}
 }
 

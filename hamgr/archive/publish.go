@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // publish completes the backup, checks it and gives it its final name.
@@ -31,7 +32,7 @@ func (p *partial) publish(ctx context.Context) (Backup, error) {
 	if err := b.notifyParent(); err != nil {
 		return Backup{}, err
 	}
-	if err := os.Chmod(p.Dir, 0o711); err != nil {
+	if err := safepath.Chmod(p.Dir, 0o711); err != nil {
 		return Backup{}, err
 	}
 	if err := os.Rename(p.Dir, final); err != nil {
@@ -74,7 +75,7 @@ func (p *partial) writeSmallFiles(final string) error {
 	}
 	small[xmlFile] = []byte(xml)
 	for name, data := range small {
-		if err := durable.Replace(p.path(name), data); err != nil {
+		if err := replaceFile(p.path(name), data); err != nil {
 			return err
 		}
 		names = append(names, name)
@@ -91,7 +92,7 @@ func (p *partial) writeSmallFiles(final string) error {
 	if err != nil {
 		return err
 	}
-	return durable.Replace(p.path(manifestFile), text)
+	return replaceFile(p.path(manifestFile), text)
 }
 
 // selfCheck opens the new backup as a restore does. It checks all metadata in the chain and a sample of the data.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // partialInfix marks the temporary name of an image that is being restored.
@@ -52,7 +53,7 @@ func (c *Chain) extract(ctx context.Context, dir string, report Progress) (map[s
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, 0o711); err != nil {
+	if err := safepath.MkdirAll(dir, 0o711); err != nil {
 		return nil, err
 	}
 

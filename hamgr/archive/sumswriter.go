@@ -3,6 +3,8 @@ package archive
 import (
 	"os"
 	"slices"
+
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // storeSums stores the checksums of consecutive blocks. The calls must be in ascending order.
@@ -10,7 +12,7 @@ type storeSums func(first uint64, list []sum) error
 
 // writeSums creates the checksum file of a disk from what fill stores. Other blocks are empty, and remain holes.
 func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
-	f, err := os.OpenFile(p.path(d.sumsName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := safepath.OpenFile(p.path(d.sumsName()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}

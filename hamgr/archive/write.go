@@ -2,10 +2,10 @@ package archive
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // Options control how a backup is written.
@@ -68,7 +68,7 @@ func (p *partial) writeIn(ctx context.Context, dir string, fill func(*partial) e
 	}
 	defer lock.Close()
 	p.Dir = lock.Name()
-	defer os.RemoveAll(p.Dir) // on success it has been renamed
+	defer func() { _ = removeAll(p.Dir) }() // on success it has been renamed
 	if err := fill(p); err != nil {
 		return Backup{}, err
 	}
@@ -82,7 +82,7 @@ func Prepare(dir string) (string, error) {
 }
 
 func prepare(dir string) (string, error) {
-	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU runs as its own user and must be able to pass
+	if err := safepath.MkdirAll(dir, 0o711); err != nil { // QEMU runs as its own user and must be able to pass
 		return "", err
 	}
 	dir, err := realPath(dir)

@@ -54,3 +54,19 @@ func TestBackupOnAChainThatBreaksMeanwhileFails(t *testing.T) {
 	wantError(t, "backup", err, "needs the earlier backup "+base.Name())
 	wantEntries(t, dir, 1)
 }
+
+func TestBackupFollowsOnlyLinksThatTheirOwnerCouldUse(t *testing.T) {
+	check.NeedRoot(t)
+	home, theirs, private, g := t.TempDir(), t.TempDir(), t.TempDir(), newGuest()
+	check.Must(t, errors.Join(os.Symlink(theirs, home+"/own"), os.Symlink(private, home+"/planted")))
+	for _, path := range []string{home, theirs, home + "/own", home + "/planted"} {
+		check.Must(t, os.Lchown(path, 65534, 65534))
+	}
+
+	b := g.night(t, home+"/own", 1)
+	_, err := Write(t.Context(), home+"/planted", g.source(), options(nil))
+	wantError(t, "backup", err, "may have planted")
+	_, err = chainOf(t, b).Extract(t.Context(), home+"/planted", nil)
+	wantError(t, "restore", err, "may have planted")
+	wantEntries(t, private, 0)
+}

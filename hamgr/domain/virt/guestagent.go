@@ -1,6 +1,7 @@
 package virt
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -100,12 +101,22 @@ func agentCommand[T any](d *libvirt.Domain, timeout time.Duration, command strin
 	if err != nil {
 		return result, agentError(err)
 	}
-	var reply struct{ Return json.RawMessage }
-	if err := json.Unmarshal([]byte(text), &reply); err != nil {
-		return result, fmt.Errorf("parse the guest agent's reply: %w", err)
+	return parseAgentReply[T](text)
+}
+
+// maxAgentReply is far more than the reply to any command that hamgr sends. libvirt passes on megabytes.
+const maxAgentReply = 64 << 10
+
+// parseAgentReply returns the value in a reply. Its errors are short, although the decoder quotes the guest's text.
+func parseAgentReply[T any](text string) (result T, _ error) {
+	if len(text) > maxAgentReply {
+		return result, fmt.Errorf("the guest agent's reply has %d bytes, but the limit is %d", len(text), maxAgentReply)
 	}
-	err = json.Unmarshal(reply.Return, &result)
-	return result, err
+	var reply struct{ Return json.RawMessage }
+	if err := cmp.Or(json.Unmarshal([]byte(text), &reply), json.Unmarshal(reply.Return, &result)); err != nil {
+		return result, fmt.Errorf("parse the guest agent's reply: %s", safetext.Line(err.Error(), safetext.MaxForeign))
+	}
+	return result, nil
 }
 
 // agentError classifies libvirt's error, and shortens its text, which may come from the guest.

@@ -18,7 +18,7 @@ func Taking[T any](h func(*http.Request, T) (any, error)) Handler {
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		var q T
 		if err := json.Unmarshal(in, &q); err != nil {
-			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the request: %v", err)
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the request: %.300v", err)
 		}
 		return h(r, q)
 	}

@@ -41,7 +41,7 @@ func (a argument) decode(value reflect.Value, r *http.Request, body json.RawMess
 		return a.decodeQuery(value, r.URL.Query())
 	case inBody:
 		if err := json.Unmarshal(body, value.Addr().Interface()); err != nil {
-			return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid request: %v", err)
+			return apiv1.Failure(apiv1.CodeBadRequest, "", "invalid request: %.300v", err)
 		}
 	}
 	return nil

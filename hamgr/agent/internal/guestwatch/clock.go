@@ -9,6 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/safetext"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -143,7 +144,7 @@ func (c *Clock) round(ctx context.Context) {
 		c.log.Info("could not correct the guest's clock", "err", err)
 	}
 	c.pause = min(max(clockRetry, 2*c.pause), maxClockRetry)
-	c.nextAttempt, c.problem = time.Now().Add(c.pause), err.Error()
+	c.nextAttempt, c.problem = time.Now().Add(c.pause), safetext.Line(err.Error(), safetext.MaxCause)
 }
 
 // correct steps the guest's clock if it lags, unless the guest is still catching up after a failover.
