@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -22,6 +23,14 @@ import (
 func (s *Server) hostRoutes() (routes []route) {
 	served := s.Host
 	served.Definition, served.Needs = s.sealedDefinition, s.sealedNeeds
+	served.Places = func(ctx context.Context, name, uuid string, disks []apiv1.Disk) ([]apiv1.DiskPlace, error) {
+		// These become parts of paths, and a witness may make this request.
+		leadsAway := func(d apiv1.Disk) bool { return strings.Contains(d.Target, "/") }
+		if strings.Contains(name+uuid, "/") || slices.ContainsFunc(disks, leadsAway) {
+			return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the names of guests and disks cannot contain a slash")
+		}
+		return s.Host.Places(ctx, name, uuid, disks)
+	}
 	served.Probe = func(ctx context.Context, p core.Probe) error {
 		ctx, cancel := context.WithTimeout(ctx, maxProbeTimeout)
 		defer cancel()

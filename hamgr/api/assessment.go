@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/finding"
@@ -12,20 +14,53 @@ import (
 
 // sealedAssessment says whether this host can be a guest's backup host.
 func (s *Server) sealedAssessment(r *http.Request, q apiv1.GuestNeeds) (any, error) {
-	if err := s.checkVouched(r, q); err != nil {
+	q, err := s.vouchedNeeds(r, q)
+	if err != nil {
 		return nil, err
 	}
-	q.Try = r.URL.Query().Has("try")
 	return s.Host.Assess(r.Context(), q)
 }
 
 // sealedBackupCheck is sealedAssessment with texts instead of findings.
 func (s *Server) sealedBackupCheck(r *http.Request, q apiv1.GuestNeeds) (any, error) {
-	if err := s.checkVouched(r, q); err != nil {
+	q, err := s.vouchedNeeds(r, q)
+	if err != nil {
 		return nil, err
 	}
-	q.Try = r.URL.Query().Has("try")
 	return s.Host.Differences(r.Context(), q)
+}
+
+// vouchedNeeds returns the requirements that this host may check. Files and disks are paths that it opens as root, so
+// it does not take them from a witness. It asks the guest's host instead, which works with every release.
+func (s *Server) vouchedNeeds(r *http.Request, q apiv1.GuestNeeds) (apiv1.GuestNeeds, error) {
+	if err := s.checkVouched(r, q); err != nil {
+		return q, err
+	}
+	if len(q.Files)+len(q.Disks) > 0 && s.fromWitness(r.Context()) {
+		var err error
+		if q, err = s.needsFromHost(r.Context(), q); err != nil {
+			return q, err
+		}
+	}
+	q.Try = r.URL.Query().Has("try")
+	return q, nil
+}
+
+// needsFromHost asks the guest's host for the requirements that a witness has passed on.
+func (s *Server) needsFromHost(ctx context.Context, passed apiv1.GuestNeeds) (apiv1.GuestNeeds, error) {
+	if !slices.Contains(s.lastKnown().Hosts(), passed.Host) {
+		return passed, apiv1.Failure(apiv1.CodeRefused, "",
+			"a witness may only pass on the files and disks that a host has listed, and %.80q is not a host", passed.Host)
+	}
+	overlays := slices.ContainsFunc(passed.Disks, func(d apiv1.Disk) bool { return d.Backing != nil })
+	needs, err := s.host(passed.Host).Needs(ctx, passed.Domain, !overlays)
+	if err != nil {
+		return passed, fmt.Errorf("ask %s what the guest needs: %w", passed.Host, err)
+	}
+	if passed.Boot {
+		needs = needs.Booted()
+	}
+	return needs, nil
 }
 
 // checkVouched only accepts a definition from a witness if a host has vouched for it, because a check may start QEMU
