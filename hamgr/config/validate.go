@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector/lease"
+	"github.com/hamgr/hamgr/internal/safetext"
 )
 
 // names are host names without dots; a heartbeat has room for 63 octets.
@@ -29,7 +30,8 @@ func (c Config) Validate() error {
 		return nil
 	}
 	for i, err := range errs {
-		errs[i] = fmt.Errorf("%s%w", c.Place(keyOf.FindString(err.Error())), err)
+		// A webhook's URL may have been put under the wrong key, and viewers can see these errors.
+		errs[i] = errors.New(c.Place(keyOf.FindString(err.Error())) + safetext.RedactPaths(err.Error()))
 	}
 	return fmt.Errorf("configuration: %w", errors.Join(errs...))
 }

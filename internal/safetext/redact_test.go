@@ -13,3 +13,10 @@ func TestRedactURLs(t *testing.T) {
 		}
 	}
 }
+
+func TestRedactPaths(t *testing.T) {
+	const text, want = `"https://bob:pw@chat/hooks/key?a=1" is not in /etc; use smtp://HOST`, `"https://xxxxx@chat/xxxxx" is not in /etc; use smtp://HOST`
+	if got := RedactPaths(text); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"gopkg.in/yaml.v3"
 )
@@ -21,8 +22,21 @@ type normalizer struct{ problems []string }
 
 func (z *normalizer) problemf(n *yaml.Node, format string, args ...any) {
 	if len(z.problems) < maxProblems {
+		for i, arg := range args { // The format may truncate a URL, after which its password is not recognized.
+			if text, ok := arg.(string); ok {
+				args[i] = withoutURL(text)
+			}
+		}
 		z.problems = append(z.problems, fmt.Sprintf("line %d: ", n.Line)+fmt.Sprintf(format, args...))
 	}
+}
+
+// withoutURL cuts a key or a value where a URL begins in it, because viewers can see the errors in a node's settings.
+func withoutURL(text string) string {
+	if before, _, found := strings.Cut(text, "://"); found {
+		return before + "://..."
+	}
+	return text
 }
 
 // wrapper is implemented by types that are decoded like another type.

@@ -43,7 +43,7 @@ def mistakes(settings, kinds, within=""):
                 found += mistakes({n: item}, {n: kind[0]}, name + ".")
         elif not KINDS[kind][1](value):
             found.append(f"{name}: {value} is not {KINDS[kind][0]}")
-    return found
+    return [re.sub(r"://[^\s;]*", "://...", message) for message in found]  # The URL of a webhook is a secret.
 
 
 def misspelt(names, known):

@@ -35,9 +35,13 @@
     hamgr_unseen: "{{ hamgr_seen | rejectattr('stat', 'defined') | map(attribute='item') | list }}"
     hamgr_first: "{{ ansible_play_hosts | first }}"
     hamgr_file: "{{ [inventory_dir, hamgr_package | expanduser] | path_join }}"
-    hamgr_configuration: "{{ (hamgr_settings | from_yaml if hamgr_settings is string else hamgr_settings) or {} }}" # values in an .ini inventory are strings
   vars:
     hamgr_seen: "{{ hostvars[ansible_play_hosts | first].hamgr_keys.results }}"
+
+- name: Record the settings
+  ansible.builtin.set_fact:
+    hamgr_configuration: "{{ (hamgr_settings | from_yaml if hamgr_settings is string else hamgr_settings) or {} }}" # values in an .ini inventory are strings
+  no_log: true
 
 - name: List the cluster nodes
   ansible.builtin.command: hamgr node list -o json

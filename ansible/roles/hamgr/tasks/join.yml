@@ -44,7 +44,8 @@
 
     - name: Join the cluster
       ansible.builtin.command:
-        cmd: "hamgr join --addr {{ hamgr_self.addr }} {{ (hamgr_token.stdout | from_json).token }}"
+        cmd: "hamgr join --addr {{ hamgr_self.addr }} -"
+        stdin: "{{ (hamgr_token.stdout | from_json).token }}" # Every user can see a command line.
         creates: /var/lib/hamgr/identity/node.crt
       no_log: true
       throttle: 4
