@@ -57,6 +57,19 @@ jobs:
             test/soak/results.txt
             logs.tar.gz
 
+  # Looks for known vulnerabilities in the code that the programs can reach. It needs the network, so make lint cannot do it.
+  vulnerabilities:
+    runs-on: ubuntu-24.04
+    container: golang:1.26-bookworm # Releases are built in this image.
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+
+      - name: Run govulncheck
+        run: go run golang.org/x/vuln/cmd/govulncheck@latest -tags libvirt_dlopen ./cmd/...
+
   # Runs the README's commands directly on Ubuntu, with the runner's KVM.
   ubuntu:
     runs-on: ubuntu-24.04
