@@ -213,8 +213,7 @@ func (n *Node) CheckMemory(need uint64) error {
 // FreeMemory is how much memory of guests this host could hold in replicas, in bytes. A replica takes
 // an eighth more than its guest's memory.
 func FreeMemory() (uint64, error) {
-	// With the page cache that the kernel would drop for a replica.
-	available, err := preflight.MemoryInfo("MemAvailable")
+	available, err := preflight.AvailableMemory()
 	return available / 9 * 8, err
 }
 

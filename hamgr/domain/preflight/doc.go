@@ -8,7 +8,7 @@
 //
 //	the guest itself  guest.go, guestqemu.go, localnetworks.go
 //	CPUs              cpu.go, guestcpu.go, sharedcpu.go, pinning.go
-//	memory            memory.go, freememory.go, ramblock*.go
+//	memory            memory.go, freememory.go, zfscache.go, ramblock*.go
 //	files             requiredfiles.go, files.go, ownfiles.go, sharedimages.go, diskdir.go
 //	devices           network*.go, pci.go, usb.go, tpm.go
 //	the host's setup  qemu*.go, kernel.go, settings.go, hostsetup.go, fingerprints.go

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -40,24 +39,45 @@ var availableFields = []string{"MemFree:", "Active(file):", "Inactive(file):", "
 // known is false if the nodes are all that the host has. The figure for the whole host is more accurate then.
 func availableOnNodes(sys, nodes string) (bytes uint64, known bool) {
 	set := guestxml.ParseSet(nodes)
-	if len(missingFrom(set, readSet(sys, "devices/system/node/has_memory"))) == 0 {
+	others := missingFrom(set, readSet(sys, "devices/system/node/has_memory"))
+	if len(others) == 0 {
 		return 0, false
 	}
 	for _, node := range set {
-		text, err := os.ReadFile(filepath.Join(nodeDir(sys, node), "meminfo"))
+		info, err := nodeMemoryInfo(sys, node)
 		if err != nil {
 			return 0, false
 		}
-		for line := range strings.Lines(string(text)) {
-			var name string
-			var kib uint64
-			_, err := fmt.Sscanf(line, "Node %d %s %d kB", new(uint), &name, &kib)
-			if err == nil && slices.Contains(availableFields, name) {
-				bytes += kib << 10
-			}
+		for _, name := range availableFields {
+			bytes += info[name]
 		}
 	}
-	return bytes, len(set) > 0
+
+	// ZFS does not say where its cache is. Only the part for which the other nodes have no space is certainly here.
+	cache := reclaimableARC()
+	for _, node := range others {
+		info, err := nodeMemoryInfo(sys, node)
+		if err != nil {
+			return bytes, len(set) > 0
+		}
+		unexplained := info["MemTotal:"] - min(info["MemTotal:"], info["MemFree:"]+info["Active:"]+info["Inactive:"])
+		cache -= min(cache, unexplained)
+	}
+	return bytes + cache, len(set) > 0
+}
+
+// nodeMemoryInfo returns the fields of a NUMA node's meminfo, in bytes.
+func nodeMemoryInfo(sys string, node uint) (map[string]uint64, error) {
+	text, err := os.ReadFile(filepath.Join(nodeDir(sys, node), "meminfo"))
+	info := map[string]uint64{}
+	for line := range strings.Lines(string(text)) {
+		var name string
+		var kib uint64
+		if _, err := fmt.Sscanf(line, "Node %d %s %d kB", new(uint), &name, &kib); err == nil {
+			info[name] = kib << 10
+		}
+	}
+	return info, err
 }
 
 func nodeDir(sys string, node uint) string {
