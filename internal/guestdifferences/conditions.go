@@ -26,6 +26,25 @@ func hasWritableDisk(g Guest) bool {
 	})
 }
 
+// The conditions about memory describe what a guest loses when it continues in its replica's memfd, which is shared and
+// fully allocated.
+
+func hasPrivateMemory(g Guest) bool {
+	return !has("memoryBacking/hugepages", "memoryBacking/access[@mode='shared']", "memoryBacking/source[@type='memfd']")(g)
+}
+
+func hasMergeableMemory(g Guest) bool {
+	return hasPrivateMemory(g) && !has("memoryBacking/nosharepages")(g)
+}
+
+func hasSwappableMemory(g Guest) bool {
+	return !has("memoryBacking/hugepages", "memoryBacking/locked")(g)
+}
+
+func allocatesOnDemand(g Guest) bool {
+	return hasSwappableMemory(g) && !has("memoryBacking/allocation[@mode='immediate']")(g)
+}
+
 func usesKVM(g Guest) bool { return g.Domain.SelectAttrValue("type", "") == "kvm" }
 
 // hasFixedEndpoint reports whether the owner has chosen a port, a socket or a device of the host for a display or a

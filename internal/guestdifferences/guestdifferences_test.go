@@ -10,6 +10,26 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
+// hugePages gives a guest memory that hamgr does not change.
+const hugePages = "<memoryBacking><hugepages/></memoryBacking>"
+
+func TestDifferencesOfAGuestsMemory(t *testing.T) {
+	for backing, want := range map[string]string{
+		"":                               "ksm allocation swap thp",
+		"<nosharepages/>":                "allocation swap thp",
+		"<allocation mode='immediate'/>": "ksm swap thp",
+		"<locked/>":                      "ksm thp",
+		"<access mode='shared'/>":        "allocation swap",
+		"<source type='memfd'/>":         "allocation swap",
+		"<hugepages/>":                   "",
+	} {
+		xml := "<domain><memoryBacking>" + backing + "</memoryBacking></domain>"
+		if got := specificCodes(t, xml, Guest{SteadyClock: true}); got != want {
+			t.Errorf("%s: got %q, want %q", backing, got, want)
+		}
+	}
+}
+
 func TestDifferencesOfAGuest(t *testing.T) {
 	agent := func(state string) string {
 		return "<channel type='unix'><target name='org.qemu.guest_agent.0' " + state + "/></channel>"
@@ -25,12 +45,12 @@ func TestDifferencesOfAGuest(t *testing.T) {
 		connected + "<disk device='disk'><driver discard='unmap'/></disk>":         "disks discards",
 		connected + "<serial type='tcp'/><interface/>":                             "endpoints taps",
 	} {
-		got := specificCodes(t, "<domain type='qemu'><devices>"+devices+"</devices></domain>", Guest{})
+		got := specificCodes(t, "<domain type='qemu'>"+hugePages+"<devices>"+devices+"</devices></domain>", Guest{})
 		if got = strings.Join(strings.Fields(strings.Replace(got, "timers", "", 1)), " "); got != want {
 			t.Errorf("%s: got %q, want %q", devices, got, want)
 		}
 	}
-	xml := "<domain type='kvm'><clock offset='localtime'/><devices>" + connected + "</devices></domain>"
+	xml := "<domain type='kvm'><clock offset='localtime'/>" + hugePages + "<devices>" + connected + "</devices></domain>"
 	const want = "timers hooks lockups timezone autostart transient"
 	if got := specificCodes(t, xml, Guest{Hooks: true, Autostart: true, Transient: true}); got != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -38,7 +58,7 @@ func TestDifferencesOfAGuest(t *testing.T) {
 }
 
 func TestSteadyClockIsNoDifference(t *testing.T) {
-	if got := specificCodes(t, "<domain/>", Guest{SteadyClock: true}); got != "" {
+	if got := specificCodes(t, "<domain>"+hugePages+"</domain>", Guest{SteadyClock: true}); got != "" {
 		t.Errorf("got %q, want neither clock nor timers", got)
 	}
 }

@@ -49,6 +49,24 @@ var Table = []Difference{
 		Effect: "until its next start, a guest that has moved has hamgr's metadata, memory backing, QEMU arguments and " +
 			"log settings in its live XML, and libvirt calls it tainted",
 	}, {
+		Code: "ksm", Modes: checkpointed, Guests: "with memory that KSM can merge", applies: hasMergeableMemory,
+		Effect: "after a move or a failover, KSM no longer merges the guest's memory with that of other guests",
+		Advice: "leave capacity for that; it lasts until the guest's next start, and restart mode avoids it",
+	}, {
+		Code: "allocation", Modes: checkpointed, Guests: "whose memory is allocated on demand", applies: allocatesOnDemand,
+		Effect: "the replica takes all of the guest's memory, including pages that are unused or in its balloon, and " +
+			"the guest still does after a move or a failover",
+		Advice: "size the hosts for the guest's maximum memory",
+	}, {
+		Code: "swap", Modes: checkpointed, Guests: "with memory that can be swapped", applies: hasSwappableMemory,
+		Effect: "after a move or a failover, the host counts the guest's memory as hamgr's, so it is not swapped, and " +
+			"the guest's memtune limits do not cover it",
+	}, {
+		Code: "thp", Modes: checkpointed, Guests: "with private memory in ordinary pages", applies: hasPrivateMemory,
+		Effect: "after a move or a failover, the guest gets transparent huge pages only if its host allows them for " +
+			"shared memory",
+		Advice: "hamgr check on each host prints the setting if it is missing",
+	}, {
 		Code: "disks", Modes: allModes, Guests: "with a writable disk", applies: hasWritableDisk,
 		Effect: "after a move or a failover, the disks are raw files with direct I/O, in their pools or in " +
 			"disk_dir, and the original images are outdated",
