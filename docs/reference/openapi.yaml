@@ -4039,6 +4039,8 @@ components:
           $ref: '#/components/schemas/core.Power'
         prefer:
           type: string
+        prefer_removed:
+          type: string
         primary:
           type: string
         probe:
@@ -5271,6 +5273,8 @@ components:
           $ref: '#/components/schemas/core.Power'
         prefer:
           type: string
+        prefer_removed:
+          type: string
         primary:
           type: string
         probe:
@@ -6185,6 +6189,13 @@ components:
         path:
           type: string
       type: object
+    core.BrokenRule:
+      properties:
+        effect:
+          type: string
+        option:
+          type: string
+      type: object
     core.Bypass:
       properties:
         closing:
@@ -6466,6 +6477,12 @@ components:
       properties:
         backup:
           type: string
+        breaks:
+          items:
+            $ref: '#/components/schemas/core.BrokenRule'
+          type:
+            - array
+            - "null"
         copies:
           items:
             $ref: '#/components/schemas/core.PlannedCopy'
