@@ -2,6 +2,7 @@ package input
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -64,19 +65,32 @@ func (m *meter) setRate(bytesPerSecond uint64) {
 	m.price.Store(1024 * uint64(time.Second) / bytesPerSecond)
 }
 
-// hostBudget is shared by all guests. It is created with the first budget, and lasts as long as the process.
+// hostBudget is shared by all guests. Its memory exists while any budget is open.
 var hostBudget struct {
 	sync.Mutex
 	memory *bpf.Memory[hostMeters]
+	users  int
 }
 
 func openHostBudget() (_ *bpf.Memory[hostMeters], err error) {
 	hostBudget.Lock()
 	defer hostBudget.Unlock()
-	if hostBudget.memory == nil {
-		hostBudget.memory, err = bpf.NewMemory[hostMeters]("host_budget")
+	if hostBudget.users == 0 {
+		if hostBudget.memory, err = bpf.NewMemory[hostMeters]("host_budget"); err != nil {
+			return nil, err
+		}
 	}
-	return hostBudget.memory, err
+	hostBudget.users++
+	return hostBudget.memory, nil
+}
+
+func closeHostBudget() error {
+	hostBudget.Lock()
+	defer hostBudget.Unlock()
+	if hostBudget.users--; hostBudget.users > 0 {
+		return nil
+	}
+	return hostBudget.memory.Close()
 }
 
 // budget is the account of one guest, for all of its interfaces. The nil budget belongs to programs that copy nothing.
@@ -93,7 +107,7 @@ func newBudget(limits map[traffic]rates) (*budget, error) {
 	}
 	guest, err := bpf.NewMemory[guestMeters]("guest_budget")
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, closeHostBudget())
 	}
 	for kind, r := range limits {
 		host.Get().limit[kind].setRate(r.host)
@@ -124,8 +138,8 @@ func (b *budget) refused(kind traffic) uint64 {
 
 // close may be called again.
 func (b *budget) close() error {
-	if b == nil {
+	if b == nil || b.guest.Get() == nil {
 		return nil
 	}
-	return b.guest.Close()
+	return errors.Join(b.guest.Close(), closeHostBudget())
 }

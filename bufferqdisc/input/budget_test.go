@@ -18,17 +18,6 @@ const (
 	stormFrames, stormSize = 10000, 1400
 )
 
-// freshHostBudget keeps a test and its successors from paying for each other's traffic.
-func freshHostBudget(t *testing.T) {
-	forget := func() {
-		hostBudget.Lock()
-		defer hostBudget.Unlock()
-		hostBudget.memory = nil
-	}
-	forget()
-	t.Cleanup(forget)
-}
-
 // allowed returns the number of a storm's frames that a rate permits since a time, with a burst.
 func allowed(rate uint64, since time.Time, burst time.Duration) uint64 {
 	return uint64((time.Since(since)+burst).Seconds()*float64(rate))/(stormSize+packetCost) + 2
@@ -67,7 +56,6 @@ func TestBroadcastStormIsNotMultiplied(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			const taps = 8
-			freshHostBudget(t)
 			l := newLab(t, taps, false)
 			neighbour, mirrors, began := l.primary.Tap("noisy", "br0"), l.mirrorEach(0), time.Now()
 			for i := range uint32(stormFrames) {
@@ -90,7 +78,6 @@ func TestBroadcastStormIsNotMultiplied(t *testing.T) {
 
 func TestGuestOverItsBudgetLosesOnlyItsOwnCopies(t *testing.T) {
 	const linkSpeed = 16
-	freshHostBudget(t)
 	l := newLab(t, 2, false)
 	mirrors, began := l.mirrorEach(linkSpeed), time.Now()
 	l.primary.storm(l.primary.guests[0].mac)
@@ -110,7 +97,6 @@ func TestGuestOverItsBudgetLosesOnlyItsOwnCopies(t *testing.T) {
 }
 
 func TestModestGuestHasPriorityInTheHostsBudget(t *testing.T) {
-	freshHostBudget(t)
 	l := newLab(t, 1, false)
 	m, g := l.mirrorEach(0)[0], l.primary.guests[0]
 	host, modest := &m.budget.host.Get().limit[direct], &m.budget.guest.Get().modest[direct]
@@ -146,7 +132,6 @@ func TestModestGuestHasPriorityInTheHostsBudget(t *testing.T) {
 }
 
 func TestBusyGuestKeepsAllCopies(t *testing.T) {
-	freshHostBudget(t)
 	l := newLab(t, 1, false)
 	m := l.mirrorEach(0)[0]
 	for range stormFrames { // Equal frames for one tap are not a flood.
@@ -158,7 +143,6 @@ func TestBusyGuestKeepsAllCopies(t *testing.T) {
 }
 
 func TestBackupHostRecordsFloodsWithinItsBudget(t *testing.T) {
-	freshHostBudget(t)
 	l := newLab(t, 1, false)
 	k := l.keep(RecorderConfig{})
 	l.standby(k)
@@ -176,5 +160,21 @@ func TestBackupHostRecordsFloodsWithinItsBudget(t *testing.T) {
 	must(t, k.Close())
 	if k.budget.guest.Get() != nil {
 		t.Error("the budget is still open after Close")
+	}
+}
+
+func TestHostBudgetLastsAsLongAsItsGuests(t *testing.T) {
+	l := newLab(t, 1, false)
+	k := l.keep(RecorderConfig{})
+	m := l.mirror(k)
+	host := m.budget.host
+	must(t, m.Close())
+	must(t, m.Close())
+	if k.budget.host != host || host.Get() == nil {
+		t.Error("the remaining guest does not have the host's budget")
+	}
+	must(t, k.Close())
+	if host.Get() != nil {
+		t.Error("the host's budget is still open without guests")
 	}
 }
