@@ -93,7 +93,7 @@ func (s *stage) shrink() {
 	if s.used < len(s.chunks)/4 && len(s.chunks) > minChunks {
 		s.keep(s.size / 2)
 	}
-	s.keep(max(s.share, chunkSize))
+	s.keep(max(s.share/4*3, chunkSize)) // The primary aims at half of the share, and the session needs other buffers too.
 }
 
 // keep frees chunks until the stage has at most this size.

@@ -57,8 +57,8 @@ func TestCheckpointStaysWithinTheReplicasAllowance(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r, before := openInMemory(t, tmpfsFile(t, 1), memory), heap()
 			check.Must(t, commitData(r, dirty, 15, 1))
-			if got := heap() - before; got > mib || r.stage.size > memory/8 {
-				t.Errorf("got %d MiB on the heap and %d MiB in the stage, want none and at most %d",
+			if got := heap() - before; got > mib || r.stage.size >= memory/8 {
+				t.Errorf("got %d MiB on the heap and %d MiB in the stage, want none and less than %d",
 					got>>20, r.stage.size>>20, memory/8>>20)
 			}
 			wantData(t, r, dirty, 1)
@@ -102,7 +102,7 @@ func TestFrameLargerThanAChunkIsStaged(t *testing.T) {
 }
 
 func TestLargeStageIsFreed(t *testing.T) {
-	const burst = 24 * mib
+	const burst = 20 * mib
 	r := openInMemory(t, tmpfsFile(t, 1), 256*mib)
 	check.Must(t, commitData(r, burst, 15, 1))
 	size := r.stage.size
