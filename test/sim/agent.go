@@ -188,7 +188,7 @@ func (h *host) endedWithHost(vm int) bool { return h.copies[vm] == nil && h.ran[
 // was protected here.
 func (a *agent) settle(i int, left protocol.Leftover) {
 	c := a.p.copies[i]
-	if c == nil || a.jobs[i] != nil || !c.tap.cut && !c.tap.gate {
+	if c == nil || a.jobs[i] != nil && !a.jobs[i].over || !c.tap.cut && !c.tap.gate {
 		return
 	}
 	switch left.Duty {
