@@ -131,11 +131,17 @@ func (s State) storageBlocks(p Protection, host string) bool {
 }
 
 // MoveAwaitsFlush reports whether a guest must not run from unflushed disks, because it is being moved from a healthy
-// host. If the flush does not end in time, the guest returns there. Disks that are known to be merely slow are exempt;
-// see Command.Planned.
+// host. If the flush does not end in time, the guest returns there. See also State.IsMerelySlow.
 func MoveAwaitsFlush(s State, v View, p Protection) bool {
 	d := &decider{state: s, view: v, nodes: map[string]*host{}}
 	return p.Provisional && p.HandedOver && d.canReturn(p) && !s.leftFaultyPart(p, delayed)
+}
+
+// IsMerelySlow reports whether a RunsUnflushed comes from disks that are slow rather than stalled, so that a move need
+// not wait for them. An older host cannot tell, and no move to its slow disks would ever succeed.
+func (s State) IsMerelySlow(c Command) bool {
+	p := s.Protections[c.Domain]
+	return (c.Planned || !s.Nodes[p.Primary].Supports(FeaturePausedMoves)) && !s.storageBlocks(p, p.Primary)
 }
 
 // proposedReturn is State.Proposal for GiveBack. If the guest may have run on the host that gives it up, the failover

@@ -353,3 +353,20 @@ func TestMoveIsUrgentOnlyIfItsHostIsGoingAway(t *testing.T) {
 		wantEqual(t, name, c.MoveIsUrgent(c.guest()), name != "a drain")
 	}
 }
+
+func TestDiskIsMerelySlowUnlessItIsKnownToBeStalled(t *testing.T) {
+	for name, test := range map[string]struct {
+		wasSlow bool
+		arrange func(*runningCluster)
+		want    bool
+	}{
+		"it was slow before":  {true, func(*runningCluster) {}, true},
+		"it was quick before": {false, func(*runningCluster) {}, false},
+		"it has stalled":      {true, reportsPart("h2", StoragePart, HealthStalled, "g1"), false},
+		"an older host":       {false, func(c *runningCluster) { c.Nodes["h2"] = Node{RunID: "a/11"} }, true},
+	} {
+		c := unconfirmedOnH2(t, true)
+		test.arrange(c)
+		wantEqual(t, name, c.IsMerelySlow(Command{Kind: RunsUnflushed, Domain: "g1", Planned: test.wasSlow}), test.want)
+	}
+}

@@ -17,17 +17,21 @@ const QuickFlush = FlushPatience / 2
 // the deadline there, and be rebooted again on its old host.
 const SlowestFlushBeforeBoot = core.LostAfter * 3 / 4
 
+// maxFlushesAhead limits FlushAhead on a disk whose flushes are all slow, but vary widely.
+const maxFlushesAhead = 10
+
 // FlushAhead empties the caches before a step that flushes while the guest is paused. It calls flush, which returns its
-// own duration, until that is quick. It also stops when flushes no longer get quicker, because the disk is then merely
-// slow, and waiting would not help. It returns the last duration.
-func FlushAhead(flush func() (time.Duration, error)) (time.Duration, error) {
-	for previous := time.Duration(0); ; {
-		took, err := flush()
-		if err != nil || took < QuickFlush || previous > 0 && took > previous*3/4 {
-			return took, err
+// own duration, until that is quick. It also stops when two flushes take about equally long, because the disk is then
+// merely slow, and waiting would not help. It returns the last duration.
+func FlushAhead(flush func() (time.Duration, error)) (took time.Duration, err error) {
+	for range maxFlushesAhead {
+		previous := took
+		took, err = flush()
+		if steady := took > previous*3/4 && took < previous*2; err != nil || took < QuickFlush || steady {
+			break
 		}
-		previous = took
 	}
+	return took, err
 }
 
 // Promotion is a replica that is being made durable, so that its guest can run from it.

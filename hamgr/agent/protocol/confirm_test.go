@@ -97,7 +97,7 @@ func TestFlushAheadEndsWhenWaitingNoLongerHelps(t *testing.T) {
 	const s = time.Second
 	for name, flushes := range map[string][]time.Duration{
 		"a quick disk": {QuickFlush - 1}, "a backlog": {25 * s, 7 * s, QuickFlush, 0}, "a slow disk": {25 * s, 7 * s, 6 * s},
-		"an error": {-1},
+		"an error": {-1}, "a stall begins": {s, 80 * s, 0}, "an erratic disk": slices.Repeat([]time.Duration{s, 3 * s}, 5),
 	} {
 		left := flushes
 		last, err := FlushAhead(func() (time.Duration, error) {

@@ -22,7 +22,7 @@ var ErrBackupAbsent = errors.New("the guest cannot fail over while its backup ho
 // It also refuses to complete a planned move with unflushed disks; see core.MoveAwaitsFlush.
 func (m *Manager) CheckFailover(sight Sight, c core.Command, now time.Time) error {
 	p := m.raft.State().Protections[c.Domain]
-	if c.Kind == core.RunsUnflushed && !c.Planned {
+	if c.Kind == core.RunsUnflushed && !m.raft.State().IsMerelySlow(c) {
 		return m.checkUnflushed(sight, p, now)
 	}
 	if !failsOver(c, p) {

@@ -68,6 +68,9 @@ func movingRig(t *testing.T) *rig {
 		Owner:   core.Owner{Primary: "h3", Phase: core.Recovering, Generation: 2},
 		Remarks: core.Remarks{Former: "h2", Provisional: true, HandedOver: true},
 	}
+	destination := r.state.Nodes["h3"]
+	destination.RunID = core.NewRunID(destination.RunID)
+	r.state.Nodes["h3"] = destination
 	return r
 }
 

@@ -42,8 +42,16 @@ func (x *restore) promote(planned bool) error {
 		x.seeder.Finish(seeding) // If that takes too long, the resync compares checksums.
 	}
 	stalled := make(chan struct{})
-	time.AfterFunc(protocol.FlushPatience, func() { close(stalled) })
+	time.AfterFunc(x.flushPatience(planned), func() { close(stalled) })
 	return x.startPromotion(stalled)
+}
+
+// flushPatience is how long the guest waits for its flush. A moving guest does not wait for one that cannot end in time.
+func (r *replica) flushPatience(planned bool) time.Duration {
+	if took, _ := r.flushes.last(); planned && took >= 2*protocol.FlushPatience {
+		return 0
+	}
+	return protocol.FlushPatience
 }
 
 func (x *restore) startPromotion(stalled <-chan struct{}) error {

@@ -344,3 +344,12 @@ func TestDisksOfAReturnedGuestBecomeAReplicaAgain(t *testing.T) {
 		})
 	}
 }
+
+func TestMoveDoesNotWaitForAFlushThatCannotEndInTime(t *testing.T) {
+	r := &replica{flushes: newFlushes()}
+	for took, want := range map[time.Duration]time.Duration{3 * time.Second: protocol.FlushPatience, 4 * time.Second: 0} {
+		if r.flushes.record(took); r.flushPatience(true) != want || r.flushPatience(false) != protocol.FlushPatience {
+			t.Errorf("got %v for a move and %v for a failover after a flush of %v", r.flushPatience(true), r.flushPatience(false), took)
+		}
+	}
+}

@@ -30,9 +30,8 @@ const (
 	flushTimeout = 90 * time.Second
 	// flushAheadTimeout limits the wait for all of them.
 	flushAheadTimeout = 5 * time.Minute
-	// slowDiskRefusals is how many sessions in restart mode are refused because of slow disks. That takes minutes. Only
-	// the start of such a session pauses the guest, and a replica is its way off a disk that is dying.
-	slowDiskRefusals = 8
+	// slowDiskPause is the time between two checks of disks that are too slow for a session.
+	slowDiskPause = 5 * time.Second
 )
 
 // FlushReplica returns no error when a guest may be paused for its move, because the backup host's disks respond. It
@@ -90,42 +89,47 @@ func flushAhead(ctx context.Context, flush func(context.Context) (time.Duration,
 	})
 }
 
-// awaitQuickDisks returns an error if the guest's own disks are so slow that the session would pause it for longer than
-// the delay limit, and then end without a replica anyway.
-func (l *link) awaitQuickDisks() error {
-	if l.policy.Mode == core.ModeRestart && l.policy.Refusals >= slowDiskRefusals {
-		return nil
-	}
-	took, err := l.flushOwnDisks(l.ctx)
-	if err == nil && took >= pacing.MaxDelay {
-		err = fmt.Errorf("a flush takes %v", took.Round(time.Second))
-	}
-	if err != nil {
-		return fmt.Errorf("replication would pause it for too long, because of its disks on %s: %w", l.policy.Primary, err)
-	}
-	return nil
+// awaitQuickDisks delays a session while the guest's own disks are so slow that QEMU would pause the guest for longer
+// than the delay limit. It gives up after flushAheadTimeout, because a replica is the way off a disk that is dying.
+func (l *link) awaitQuickDisks(cluster Cluster) error {
+	ctx, cancel := context.WithTimeout(l.ctx, flushAheadTimeout)
+	defer cancel()
+	reported := false
+	_ = wait.Until(ctx, slowDiskPause, func() bool {
+		took, err := l.flushOwnDisks(ctx)
+		quick := err == nil && took < pacing.MaxDelay
+		if !quick && !reported && ctx.Err() == nil {
+			reported = true
+			cluster.Report(l.command(core.Trouble, fmt.Sprintf("its sync waits for up to %v, because its disks on %s flush so "+
+				"slowly that replication would pause it", flushAheadTimeout, l.policy.Primary)), nil)
+		}
+		return quick
+	})
+	return context.Cause(l.ctx)
 }
 
-// flushOwnDisks flushes the guest's images ahead of a pause, and returns how long the last round took. It cannot reach
-// network disks.
+// flushOwnDisks flushes the guest's images ahead of a pause, and returns how long the slowest one took in the last round.
+// Their sum would count idle disks, which QEMU skips. Network disks cannot be reached.
 func (l *link) flushOwnDisks(ctx context.Context) (time.Duration, error) {
 	definition, _ := image.Resolved(ctx, l.node.Libvirt, l.info.Domain) // After an error, only volumes lack their paths.
 	var paths []string
 	for _, disk := range guestxml.WritableDisks(definition) {
-		if path := image.SourceID(disk.Source); filepath.IsAbs(path) {
+		neverFlushed := disk.Driver != nil && disk.Driver.Cache == "unsafe"
+		if path := image.SourceID(disk.Source); filepath.IsAbs(path) && !neverFlushed {
 			paths = append(paths, path)
 		}
 	}
-	return flushAhead(ctx, func(ctx context.Context) (time.Duration, error) {
-		began := time.Now()
+	return flushAhead(ctx, func(ctx context.Context) (slowest time.Duration, _ error) {
 		for _, path := range paths {
+			began := time.Now()
 			select {
 			case <-imageFlushes.DoChan(path, func() (any, error) { return nil, l.flushImage(path) }):
+				slowest = max(slowest, time.Since(began))
 			case <-ctx.Done():
 				return 0, ctx.Err()
 			}
 		}
-		return time.Since(began), nil
+		return slowest, nil
 	})
 }
 

@@ -92,13 +92,14 @@ func TestMoveWaitsForTheFlushOfItsDestination(t *testing.T) {
 	}
 }
 
-// withDisks gives the guest two images and a network disk. Each flush of an image takes the given time.
+// withDisks gives the guest two images, and two disks that are not flushed. Each flush of an image takes the given time.
 func withDisks(t *testing.T, l *link, flush time.Duration) (flushes *atomic.Int32) {
 	var err error
 	l.info.Domain, err = guestxml.Parse(`<domain><name>g1</name><devices>
 		<disk type='file'><source file='/` + t.Name() + `/a'/><target dev='vda'/></disk>
 		<disk type='block'><source dev='/` + t.Name() + `/b'/><target dev='vdb'/></disk>
 		<disk type='network'><source protocol='rbd' name='vms/c'/><target dev='vdc'/></disk>
+		<disk type='file'><driver cache='unsafe'/><source file='/d'/><target dev='vdd'/></disk>
 	</devices></domain>`)
 	check.Must(t, err)
 	flushes = new(atomic.Int32)
@@ -109,26 +110,29 @@ func withDisks(t *testing.T, l *link, flush time.Duration) (flushes *atomic.Int3
 	return flushes
 }
 
-func TestSessionDoesNotPauseAGuestOnASlowDisk(t *testing.T) {
+func TestSessionWaitsWhileItWouldPauseTheGuest(t *testing.T) {
+	const quick = pacing.MaxDelay - time.Millisecond
 	for name, c := range map[string]struct {
-		mode     core.Mode
-		refusals int
-		flush    time.Duration
-		err      string
+		flush, recovers, waits time.Duration
+		reports                int
 	}{
-		"a quick disk":             {core.Buffer, 0, 0, ""},
-		"just within the limit":    {core.Buffer, 0, pacing.MaxDelay/2 - 1, ""},
-		"a slow disk":              {core.Buffer, slowDiskRefusals, 7 * time.Second, "disks on h1: a flush takes 14s"},
-		"restart mode":             {core.ModeRestart, slowDiskRefusals - 1, pacing.MaxDelay / 2, "a flush takes"},
-		"restart mode, much later": {core.ModeRestart, slowDiskRefusals, 7 * time.Second, ""},
+		"each disk is just quick enough": {quick, time.Hour, 4 * quick, 0},
+		"a slow disk recovers":           {7 * time.Second, 30 * time.Second, 28*time.Second + slowDiskPause, 1},
+		"it stays slow":                  {7 * time.Second, time.Hour, flushAheadTimeout, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newFixture(t, c.mode).link
-				l.policy.Refusals = c.refusals
+				l, reports, began := newFixture(t, core.Buffer).link, &reportLog{}, time.Now()
 				withDisks(t, l, c.flush)
-				if err := l.awaitQuickDisks(); (err == nil) != (c.err == "") || err != nil && !strings.Contains(err.Error(), c.err) {
-					t.Errorf("got %v, want %q", err, c.err)
+				slow := l.flushImage
+				l.flushImage = func(path string) error {
+					if time.Since(began) >= c.recovers {
+						return nil
+					}
+					return slow(path)
+				}
+				if err := l.awaitQuickDisks(reports); err != nil || time.Since(began) != c.waits || len(reports.commands) != c.reports {
+					t.Errorf("got %v and %v after %v, want %d reports after %v", err, reports.commands, time.Since(began), c.reports, c.waits)
 				}
 			})
 		})
@@ -139,10 +143,9 @@ func TestAttemptsOnAStalledDiskShareOneFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFixture(t, core.Buffer).link
 		flushes := withDisks(t, l, time.Hour)
-		for range 3 {
-			if err := l.awaitQuickDisks(); !errors.Is(err, errFlushTimeout) || flushes.Load() != 1 {
-				t.Errorf("got %v after %d flushes, want a timeout of the first", err, flushes.Load())
-			}
+		time.AfterFunc(3*flushTimeout, func() { l.abort(io.EOF) })
+		if err := l.awaitQuickDisks(&reportLog{}); !errors.Is(err, io.EOF) || flushes.Load() != 1 {
+			t.Errorf("got %v after %d flushes, want the end of the session during the first", err, flushes.Load())
 		}
 	})
 }
