@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -50,7 +51,7 @@ func (d *Disks) demote(h wire.Hello) (err error) {
 	if err := d.recordFlush(d.session, d.until); err != nil {
 		return err
 	}
-	if d.mark, err = os.OpenFile(filepath.Join(d.dir, promotedMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	if d.mark, err = safepath.OpenFile(filepath.Join(d.dir, promotedMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return err
 	}
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/mutant"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -119,7 +120,7 @@ func (d *Disks) create(pools Pools) (err error) {
 	if err := withdrawClaims(d.dir); err != nil {
 		return err
 	}
-	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	if d.mark, err = safepath.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return err
 	}
 	if err := errors.Join(Record(d.dir, newerMetadata...), durable.Remove(filepath.Join(d.dir, failedName))); err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -183,7 +184,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 
 // openReplica opens the mark and the staging overlays, and completes what an earlier process has left unfinished.
 func (d *Disks) openReplica(info Info) (err error) {
-	if d.mark, err = os.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
+	if d.mark, err = safepath.OpenFile(filepath.Join(d.dir, replicaMark), os.O_RDWR, 0); err != nil {
 		return err
 	}
 	if info.Altered {
