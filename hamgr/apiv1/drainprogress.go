@@ -93,8 +93,8 @@ func (p ProtectionStatus) remaining(node string) string {
 		return "replica of " + p.Domain
 	case p.Phase == core.Lost: // The node is the former primary, and the guest may not run anywhere else.
 		return "the last copy of " + p.Domain
-	case p.AwaitsFlush():
-		return p.Domain + " is waiting for the disks on " + p.Backup + " to complete a flush"
+	case p.AwaitedFlush() != "":
+		return p.Domain + " is " + p.AwaitedFlush()
 	case p.Moving, p.Former == node:
 		return p.Domain + " is moving"
 	case p.Phase == core.Protected:
@@ -103,7 +103,13 @@ func (p ProtectionStatus) remaining(node string) string {
 	return fmt.Sprintf("%s is %s", p.Domain, p.Phase)
 }
 
-// AwaitsFlush reports whether the guest keeps running on its host until the destination of its move has flushed.
-func (p ProtectionStatus) AwaitsFlush() bool {
-	return p.Moving && p.Stats != nil && p.Stats.AwaitsFlush
+// AwaitedFlush describes the flush for which the guest's move or sync is waiting, or returns "".
+func (p ProtectionStatus) AwaitedFlush() string {
+	switch {
+	case p.Stats == nil || !p.Stats.AwaitsFlush:
+		return ""
+	case p.Phase == core.Syncing:
+		return "waiting for the disks on " + p.Primary + " to flush faster"
+	}
+	return "waiting for the disks on " + p.Backup + " to complete a flush"
 }

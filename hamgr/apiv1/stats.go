@@ -77,7 +77,8 @@ type Stats struct {
 
 	Unreachable string `json:"unreachable,omitempty"`  // why other hosts cannot reach the guest, and the remedy
 	BlockedPort string `json:"blocked_port,omitempty"` // a bridge port of the guest or its replica that does not forward yet
-	AwaitsFlush bool   `json:"awaits_flush,omitempty"` // its move waits until the backup host has flushed the replica
+	// AwaitsFlush means that a move waits for a flush on the backup host, or that a sync waits for the guest's slow disks.
+	AwaitsFlush bool `json:"awaits_flush,omitempty"`
 
 	// EventsOverBudget counts the guest's watchdog alarms and kernel panics that were too frequent to be reported.
 	EventsOverBudget uint64 `json:"events_over_budget,omitempty"`

@@ -44,6 +44,17 @@ func (a *app) warnUnprotected(r *drainResult, pending []apiv1.ProtectionStatus) 
 	}
 }
 
+// describePending lists guests, each with the flush for which it waits.
+func describePending(pending []apiv1.ProtectionStatus) string {
+	names := command.ProtectedNames(pending)
+	for i, p := range pending {
+		if why := p.AwaitedFlush(); why != "" {
+			names[i] += " (" + why + ")"
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
 // checkReplicas warns about each affected guest that is not protected. With await, it first waits for as long as any of
 // them is getting a new replica. It gives up if no host could hold one, or if none has been started for backupGrace.
 func (a *app) checkReplicas(ctx context.Context, r *drainResult, await bool) error {
@@ -65,7 +76,7 @@ func (a *app) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 			return gettingReplica(p) || mayGetReplica(s, p)
 		})
 		giveUp := !replicaPossible || time.Since(progressAt) > backupGrace
-		switch names := strings.Join(command.ProtectedNames(pending), ", "); {
+		switch names := describePending(pending); {
 		case err == nil && (giveUp || !await):
 			a.warnUnprotected(r, pending)
 			return nil

@@ -78,3 +78,13 @@ func TestDrainNamesStoppedGuests(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{commandtest.ThreeHosts(core.Protected, "h1", "h2"), commandtest.ThreeHosts(core.Off, "h1", "")}
 	n.Want(t, 0, "still holds web1 (off)", "", "drain", "h1") // It was shut down during the drain.
 }
+
+func TestDrainNamesTheSlowDisksThatDelayAReplica(t *testing.T) {
+	pending := commandtest.ThreeHosts(core.Syncing, "h2", "h3").Protections
+	for waits, want := range map[bool]string{false: "web1", true: "web1 (waiting for the disks on h2 to flush faster)"} {
+		pending[0].Stats = &apiv1.Stats{AwaitsFlush: waits}
+		if got := describePending(pending); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -58,8 +58,8 @@ func (a *app) waitUntilRunning(ctx context.Context, p core.Protection) (core.Pro
 					"the handover failed; use hamgr failover --now to fail over without a handover"))
 		case p.Moving && command.BlockedPort(p) != "":
 			narrate(p.Domain + ": waiting, because " + command.BlockedPort(p))
-		case p.AwaitsFlush():
-			narrate(p.Domain + ": waiting for the disks on " + p.Backup + " to complete a flush")
+		case p.AwaitedFlush() != "":
+			narrate(p.Domain + ": " + p.AwaitedFlush())
 		}
 		return p.Primary != from && p.Phase != core.Recovering, nil
 	})

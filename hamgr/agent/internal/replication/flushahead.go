@@ -40,9 +40,8 @@ func FlushReplica(ctx context.Context, n *node.Node, stats *Stats, o core.Protec
 	if !o.Disks {
 		return 0, nil
 	}
-	note := func(waits bool) { stats.Update(func(now *apiv1.Stats) { now.AwaitsFlush = waits }) }
-	note(true)
-	defer note(false)
+	stats.awaitFlush(true)
+	defer stats.awaitFlush(false)
 
 	unhurried, stop := whileUnhurried(ctx, n, o)
 	defer stop()
@@ -61,6 +60,8 @@ func FlushReplica(ctx context.Context, n *node.Node, stats *Stats, o core.Protec
 	}
 	return 0, fmt.Errorf("%s has not flushed its replica: %w", o.Backup, err)
 }
+
+func (s *Stats) awaitFlush(waits bool) { s.Update(func(now *apiv1.Stats) { now.AwaitsFlush = waits }) }
 
 // whileUnhurried returns a context that ends when the guest's move becomes urgent.
 func whileUnhurried(ctx context.Context, n *node.Node, o core.Protection) (context.Context, context.CancelFunc) {
@@ -91,7 +92,8 @@ func flushAhead(ctx context.Context, flush func(context.Context) (time.Duration,
 
 // awaitQuickDisks delays a session while the guest's own disks are so slow that QEMU would pause the guest for longer
 // than the delay limit. It gives up after flushAheadTimeout, because a replica is the way off a disk that is dying.
-func (l *link) awaitQuickDisks(cluster Cluster) error {
+func (l *link) awaitQuickDisks(cluster Cluster, stats *Stats) error {
+	defer stats.awaitFlush(false)
 	ctx, cancel := context.WithTimeout(l.ctx, flushAheadTimeout)
 	defer cancel()
 	reported := false
@@ -100,6 +102,7 @@ func (l *link) awaitQuickDisks(cluster Cluster) error {
 		quick := err == nil && took < pacing.MaxDelay
 		if !quick && !reported && ctx.Err() == nil {
 			reported = true
+			stats.awaitFlush(true)
 			cluster.Report(l.command(core.Trouble, fmt.Sprintf("its sync waits for up to %v, because its disks on %s flush so "+
 				"slowly that replication would pause it", flushAheadTimeout, l.policy.Primary)), nil)
 		}

@@ -131,8 +131,13 @@ func TestSessionWaitsWhileItWouldPauseTheGuest(t *testing.T) {
 					}
 					return slow(path)
 				}
-				if err := l.awaitQuickDisks(reports); err != nil || time.Since(began) != c.waits || len(reports.commands) != c.reports {
+				stats, shown := NewStats(), make(chan bool, 1)
+				time.AfterFunc(c.waits-time.Millisecond, func() { shown <- stats.Snapshot().AwaitsFlush })
+				if err := l.awaitQuickDisks(reports, stats); err != nil || time.Since(began) != c.waits || len(reports.commands) != c.reports {
 					t.Errorf("got %v and %v after %v, want %d reports after %v", err, reports.commands, time.Since(began), c.reports, c.waits)
+				}
+				if <-shown != (c.reports > 0) || stats.Snapshot().AwaitsFlush {
+					t.Error("the status must show a slow disk for as long as the session waits for it")
 				}
 			})
 		})
@@ -144,7 +149,7 @@ func TestAttemptsOnAStalledDiskShareOneFlush(t *testing.T) {
 		l := newFixture(t, core.Buffer).link
 		flushes := withDisks(t, l, time.Hour)
 		time.AfterFunc(3*flushTimeout, func() { l.abort(io.EOF) })
-		if err := l.awaitQuickDisks(&reportLog{}); !errors.Is(err, io.EOF) || flushes.Load() != 1 {
+		if err := l.awaitQuickDisks(&reportLog{}, NewStats()); !errors.Is(err, io.EOF) || flushes.Load() != 1 {
 			t.Errorf("got %v after %d flushes, want the end of the session during the first", err, flushes.Load())
 		}
 	})

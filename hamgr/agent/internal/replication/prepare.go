@@ -39,7 +39,7 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	pid, displays := l.info.PID, guestxml.Devices(l.info.Domain).Graphics
 	l.workers.Go(func() { console.WatchSPICE(l.ctx, l.log, pid, displays) })
 	l.workers.Go(func() { s.diskPauses().watch() })
-	if err := l.awaitQuickDisks(g.Cluster); err != nil {
+	if err := l.awaitQuickDisks(g.Cluster, g.Stats); err != nil {
 		return nil, err
 	}
 	if err := l.awaitTurn(); err != nil {
