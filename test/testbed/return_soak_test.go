@@ -3,14 +3,17 @@
 package testbed
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/internal/availability"
 )
 
-// TestMoveReturnsFromAStalledDisk uses hamgr failover, because hamgr move refuses a disk that is known to be stalled.
-func TestMoveReturnsFromAStalledDisk(t *testing.T) {
+// TestMoveAvoidsAStalledDisk uses hamgr failover, because hamgr move refuses a disk that is known to be stalled.
+func TestMoveAvoidsAStalledDisk(t *testing.T) {
 	b := rack(t)
 	r := &recordClient{Bed: b}
 	r.quiet(t) // Writes to the stalled disk would cost the replica before the move begins.
@@ -23,15 +26,50 @@ func TestMoveReturnsFromAStalledDisk(t *testing.T) {
 	}
 	must(t, b.WaitPing(t.Context(), guestAddr))
 	resume()
-
-	now, returned := protectedAfter(t, b, p.Generation), false
-	for _, e := range b.since(t) {
-		returned = returned || e.Kind == core.GiveBack
-	}
-	if now.Primary != p.Primary || !returned {
-		t.Errorf("got g1 on %s and returned = %t, want it given back to %s", now.Primary, returned, p.Primary)
+	if now := protectedNow(t, b); now.Generation != p.Generation {
+		t.Errorf("got g1 on %s in generation %d, want it never handed over", now.Primary, now.Generation)
 	}
 	r.check(t)
+}
+
+// TestMoveReturnsFromAStalledDisk lets the destination hang only after its flush ahead.
+func TestMoveReturnsFromAStalledDisk(t *testing.T) {
+	for _, mode := range []core.Mode{core.Buffer, core.ModeRestart} {
+		t.Run(string(mode), func(t *testing.T) {
+			b := withSlowFlushes(t, mode)
+			p := protectedNow(t, b)
+			client := b.StartClient(t.Context(), 100*time.Millisecond, 1)
+			must(t, client.More(t.Context(), 10))
+			began := time.Now()
+			heal := delayPromotion(t, b, p.Backup, 6*time.Second)
+			text, err := b.Tell(t.Context(), p.Primary, "move", "g1", "--yes")
+			if t.Log(text, err); err == nil {
+				t.Fatal("got a move to a stalled disk, want an error")
+			}
+			heal()
+
+			now := protectedAfter(t, b, p.Generation)
+			must(t, client.More(t.Context(), 10))
+			gap := LongestGap(client.Samples(), began, time.Now())
+			t.Logf("the longest wait was %v", gap.Round(time.Millisecond))
+			if want := availability.For(mode, availability.PlannedMove).Silence; gap > want {
+				t.Errorf("got a wait of %v, want at most %v", gap, want)
+			}
+			verdict(t, client)
+			returned := false
+			for _, e := range b.since(t) {
+				returned = returned || e.Kind == core.GiveBack
+				if e.Kind == core.Assign && e.Target != p.Backup {
+					t.Errorf("got a copy to %s, although %s has the guest's disks", e.Target, p.Backup)
+				}
+			}
+			if now.Primary != p.Primary || !returned {
+				t.Errorf("got g1 on %s and returned = %t, want it given back to %s", now.Primary, returned, p.Primary)
+			}
+			onHost(t, b, p.Backup, fmt.Sprintf("grep 'resync=bitmap generation=%d' /var/log/lab/hamgr.log", now.Generation))
+			(&recordClient{Bed: b}).check(t)
+		})
+	}
 }
 
 // TestConfirmedFailoverIsNotUndone resets the new primary between its confirmation and its report that the guest runs.

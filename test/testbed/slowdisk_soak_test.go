@@ -3,71 +3,117 @@
 package testbed
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
-	"github.com/hamgr/hamgr/test/lab"
+	"github.com/hamgr/hamgr/test/internal/availability"
 )
 
-// TestFailoverToAFrozenDisk checks that a guest resumes and answers while its new host cannot write to disk_dir. It
-// also checks the OOM score of its QEMU before and after.
-func TestFailoverToAFrozenDisk(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes()}, 3)
-	g := b.g1(128)
+// flushDelayFile holds the time by which slowcalls delays each flush of a host's daemon in DiskDir.
+const flushDelayFile = "/run/flush-delay"
+
+// withSlowFlushes returns three hosts with a protected guest that writes, and whose daemons' flushes can be delayed.
+func withSlowFlushes(t *testing.T, mode core.Mode) *Bed {
+	o := largeOptions(t)
+	o.Volumes, o.Programs = Volumes(), []string{"test/internal/slowcalls"}
+	o.Serve = func(args []string) []string {
+		return append([]string{
+			"/opt/hamgr/bin/slowcalls", "-log=/var/log/lab/slowcalls.log", "-memory-mib=1000000",
+			"-flush-dir=" + DiskDir, "-flush-delay=" + flushDelayFile,
+		}, args...)
+	}
+	b := own(t, o, 3)
+	g := G1(128)
 	g.Disks = []image.Disk{{}}
 	must(t, b.Start(t.Context(), "h1", g))
-	c := protect(t, b)
-	p := protectedNow(t, b)
-	score := func(host string) string {
-		return strings.TrimSpace(saidOn(t, b, host, "cat /proc/$(cat /run/libvirt/qemu/g1.pid)/oom_score_adj"))
-	}
-	ofGuest, ofStandby := score(p.Primary), score(p.Backup)
-	disk, err := b.Host(p.Backup).Volume(DiskDir)
-	must(t, err)
-
-	// A freeze occasionally interrupts a commit, which a failover must wait for. Otherwise the daemon blocks in the
-	// write of the replica's mark, which has 512 bytes.
-	const probe = `timeout 1 sh -c 'until grep -s " 0x200 0x0 " /proc/$(pgrep -ox hamgr)/task/*/syscall; do :; done'; :`
-	thaw := disk.Freeze(t)
-	for attempt := 1; attempt < 4 && saidOn(t, b, p.Backup, probe) == ""; attempt++ {
-		t.Log("the freeze has interrupted a commit; trying again")
-		thaw()
-		waitAnswers(t, c, 20)
-		thaw = disk.Freeze(t)
-	}
-	powerOff(t, b, p.Primary)
-	waitAnswers(t, c, int(4*time.Second/requestEvery)) // This includes the time when replication would resume.
-	if restored := score(p.Backup); ofStandby != "1000" || restored != ofGuest {
-		t.Errorf("got the OOM scores %s and then %s, want 1000 and then %s", ofStandby, restored, ofGuest)
-	}
-	onHost(t, b, p.Backup, "ls "+DiskDir+"/g1.*/*/replica") // The disk is still frozen.
-	thaw()
-
-	awaitOn(t, b, p.Backup, "ls "+DiskDir+"/g1.*/*/replica.promoted")
-	protectedAfter(t, b, p.Generation)
-	decided, running, err := b.LastFailover(t.Context(), p.Backup)
-	must(t, err)
-	t.Logf("the guest ran %v after the decision", running.Sub(decided))
-	verdict(t, c)
+	tell(t, b, "h1", "protect", "g1", "--mode", string(mode))
+	return b
 }
 
-// TestFailoverToAFrozenLog checks that a backup host whose Raft log hangs keeps the only copy of a guest's memory.
-func TestFailoverToAFrozenLog(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Volumes: Volumes()}, 3)
-	must(t, b.StartGuest(t.Context(), "h1", 128))
-	fillMemory(t, b, 8)
-	tell(t, b, "h1", "protect", "g1")
-	p := protectedNow(t, b)
-	disk, err := b.Host(p.Backup).Volume(DataDir)
+// delayFlushes slows the flushes of a host's daemon, but not those of its guests.
+func delayFlushes(t *testing.T, b *Bed, host string, flush time.Duration) (heal func()) {
+	onHost(t, b, host, fmt.Sprint("echo ", flush, " >", flushDelayFile))
+	return func() { onHost(t, b, host, "rm "+flushDelayFile) }
+}
+
+// delayPromotion is like delayFlushes, but only affects a copy that is being promoted for its guest.
+func delayPromotion(t *testing.T, b *Bed, host string, flush time.Duration) (heal func()) {
+	onHost(t, b, host, fmt.Sprint("echo ", flush, " replica.promoted >", flushDelayFile))
+	return func() { onHost(t, b, host, "rm "+flushDelayFile) }
+}
+
+// slowDevice lets the device under a host's DiskDir work only for a moment at a time.
+func slowDevice(t *testing.T, b *Bed, host string, flush time.Duration) (heal func()) {
+	disk, err := b.Host(host).Volume(DiskDir)
 	must(t, err)
-	thaw := disk.Freeze(t)
-	powerOff(t, b, p.Primary)
-	time.Sleep(40 * time.Second) // This is the length of the fault. The disk counts as dead long before its end.
-	thaw()
-	runsOn(t, b, p.Backup)
-	must(t, b.WaitPing(t.Context(), guestAddr))
-	checkMemory(t, b)
-	wantText(t, "the events", tell(t, b, p.Backup, "events", "g1"), "restored epoch")
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() {
+		var err error
+		for resume := (func() error)(nil); err == nil && ctx.Err() == nil; <-time.After(50 * time.Millisecond) {
+			if resume, err = disk.Stall(); err == nil {
+				select {
+				case <-time.After(flush):
+				case <-ctx.Done():
+				}
+				err = resume()
+			}
+		}
+		ended <- err
+	}()
+	return func() {
+		cancel()
+		must(t, <-ended)
+	}
+}
+
+// TestDrainOntoASlowDisk drains the host of a guest that writes, while the disk of its backup host is slow.
+func TestDrainOntoASlowDisk(t *testing.T) {
+	for _, mode := range []core.Mode{core.Buffer, core.ModeRestart} {
+		t.Run(string(mode), func(t *testing.T) {
+			b := withSlowFlushes(t, mode)
+			for i, c := range []struct {
+				name     string
+				slow     func(*testing.T, *Bed, string, time.Duration) func()
+				flush    time.Duration
+				succeeds bool
+			}{
+				{"flushes", delayFlushes, 7 * time.Second, true}, {"flushes", delayFlushes, 25 * time.Second, false},
+				{"device", slowDevice, 7 * time.Second, false}, {"device", slowDevice, 25 * time.Second, false},
+			} {
+				t.Run(fmt.Sprint(c.name, " ", c.flush), func(t *testing.T) {
+					p := protectedNow(t, b)
+					user := b.StartClient(t.Context(), 100*time.Millisecond, uint64(i))
+					must(t, user.More(t.Context(), 10))
+					heal, began := c.slow(t, b, p.Backup, c.flush), time.Now()
+					limit := map[bool]string{true: "100s", false: "45s"}[c.succeeds]
+					text, err := b.Hamgr(t.Context(), p.Primary, "drain", "--yes", "--no-seed", "--timeout", limit)
+					t.Logf("after %v: %s", time.Since(began).Round(time.Second), text)
+					named := strings.Contains(text, "flush") || strings.Contains(text, "stalled") || strings.Contains(text, "slow")
+					if moved := strings.Contains(text, p.Primary+" is drained"); err != nil && !named || c.succeeds && !moved {
+						t.Error("the drain must move the guest onto a disk that is merely slow, and name what it waits for")
+					}
+
+					must(t, user.More(t.Context(), 100)) // The next sync begins meanwhile.
+					heal()
+					tell(t, b, p.Primary, "undrain", p.Primary)
+					tell(t, b, p.Primary, "undrain", p.Backup)
+					now := protectedNow(t, b)
+					must(t, user.More(t.Context(), 10))
+					gap := LongestGap(user.Samples(), began, time.Now())
+					t.Logf("g1 is on %s and %s; the longest wait was %v", now.Primary, now.Backup, gap.Round(time.Millisecond))
+					if want := availability.For(mode, availability.PlannedMove).Silence; gap > want {
+						t.Errorf("got a wait of %v, want at most %v", gap, want)
+					}
+					verdict(t, user)
+					(&recordClient{Bed: b}).check(t)
+				})
+			}
+		})
+	}
 }

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"os"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,6 +26,10 @@ const minDisk = 1 << 40
 type costs struct {
 	memoryMiB              int64
 	memoryScale, diskScale float64
+
+	// Each flush of a file in flushDir takes the duration in the file flushDelay, while that exists. If a name
+	// follows the duration, only the directories with such an entry are slow.
+	flushDir, flushDelay string
 }
 
 type delay struct {
@@ -38,6 +44,9 @@ func delayFor(work string, bytes int64, scale float64, perGiB time.Duration) del
 // of returns the delay for a system call.
 func (c costs) of(n inject.Notification) delay {
 	f, ok := fileOf(n)
+	if d := c.slowFlush(n, f); d > 0 {
+		return delay{"flush", d}
+	}
 	if !ok || !c.isMemory(f) && f.Size < minDisk {
 		return delay{}
 	}
@@ -66,6 +75,22 @@ func (c costs) of(n inject.Notification) delay {
 		}
 	}
 	return delay{}
+}
+
+func (c costs) slowFlush(n inject.Notification, f file) time.Duration {
+	if c.flushDir == "" || n.Call != unix.SYS_FSYNC && n.Call != unix.SYS_FDATASYNC {
+		return 0
+	}
+	text, _ := os.ReadFile(c.flushDelay) // Without the file, there is no delay.
+	duration, entry, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
+	if name, _ := os.Readlink(f.path); !strings.HasPrefix(name, c.flushDir) {
+		return 0
+	}
+	if _, err := os.Stat(f.path + "/" + entry); entry != "" && err != nil {
+		return 0
+	}
+	d, _ := time.ParseDuration(duration)
+	return d
 }
 
 // isMemory reports whether a file holds the guest's RAM. Its ROMs and video memory do not grow with it.

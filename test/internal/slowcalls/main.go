@@ -17,6 +17,8 @@ func main() {
 	flag.Int64Var(&c.memoryMiB, "memory-mib", 1024, "the real memory of the guest")
 	flag.Float64Var(&c.memoryScale, "memory-scale", 1, "how many bytes each byte of that memory stands for")
 	flag.Float64Var(&c.diskScale, "disk-scale", 1, "the share of a thin disk that counts as used when it is deleted")
+	flag.StringVar(&c.flushDir, "flush-dir", "", "the directory in which all flushes are delayed")
+	flag.StringVar(&c.flushDelay, "flush-delay", "", "the file that contains that delay, such as 7s")
 	logFile := flag.String("log", "/dev/stderr", "the file to append the delays to")
 	supervisor := flag.Bool("supervisor", false, "run as the child process")
 	flag.Parse()
