@@ -171,3 +171,29 @@ func TestVersionThatDoesNotFitIsWithdrawn(t *testing.T) {
 		t.Error("got no error for a version that can be neither stored nor removed")
 	}
 }
+
+// A full XFS can overwrite the mark, but can neither set nor remove its attributes.
+func TestFullDiskDirDoesNotFailACopyInAPool(t *testing.T) {
+	xfs, layout := volume.XFSDir(t), []wire.Disk{{Target: "vda", Size: 2 * Block}}
+	d, err := CreateDisksIn(xfs+"/guest/1", "a", layout, Pools{"vda": smallFileSystem(t, "64m") + "/guest" + PoolSuffix})
+	check.Must(t, err)
+	defer d.Close()
+	f := &faulty{T: t, Disks: d, path: d.dir, layout: layout}
+	check.Must(t, errors.Join(f.WriteHello(wire.Hello{Session: "a", Disks: layout}), f.commit(1, 0, Block, 'a')))
+	f.flush()
+
+	filler := fillUp(t, xfs)
+	check.Must(t, f.commit(2, 0, Block, 'b'))
+	f.wantState(Consistent)
+	check.Must(t, f.seal())
+	if !f.wantState(Consistent).touched {
+		t.Error("got a bitmap resync for a copy whose version is not recorded")
+	}
+
+	check.Must(t, errors.Join(os.Truncate(filler, 0), f.commit(3, 0, Block, 'c'), f.Close()))
+	if f.wantState(Consistent).touched {
+		t.Error("got a checksum resync after the space has returned, want a bitmap")
+	}
+	check.Must(t, lowerCount(f.Path(0)))
+	f.wantState(Unclean)
+}

@@ -69,8 +69,8 @@ func (d *Disks) dated(n note) note {
 func (n note) writeWithVersions(mark *os.File, files []*diskFile) error {
 	n.Versioned = n.fits()
 	for i := 0; i < len(files) && n.Versioned; i++ {
-		if err := files[i].recordVersion(mark); err != nil {
-			return err
+		if files[i].recordVersion(mark) != nil { // A full XFS cannot even remove the outdated one.
+			n.Versioned, n.Changed = false, true
 		}
 	}
 	return n.writeTo(mark)
