@@ -67,6 +67,9 @@ func (i *Info) checkVersion(path string, versioned bool) (modified int64, err er
 		i.touched = i.touched || versioned
 		return now.Modified, err
 	}
+	if !versioned { // A count from before a downgrade says nothing about the writes of the older release.
+		now.Count = 0
+	}
 
 	altered, err := isAltered(image, then, now, i.note.Sealed)
 	i.touched = i.touched || altered || !SameTime(then.Modified, now.Modified)

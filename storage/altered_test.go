@@ -314,6 +314,7 @@ func TestCopiesOfTheLastRelease(t *testing.T) {
 		"an earlier time":   {change: shift, want: Consistent},
 		"after a downgrade": {change: shift, downgraded: true, want: Consistent},
 		"rolled back":       {change: shift, ctimeAhead: time.Hour, want: Unclean},
+		"with an old count": {change: shift, ctimeAhead: time.Hour, downgraded: true, want: Unclean},
 		"replaced":          {change: func(l *life) { backUp(l.t, l.Path(0)).restore(l.t, restoreTools["rsync"]) }, want: Unclean},
 	} {
 		for _, sealed := range []bool{false, true} {
