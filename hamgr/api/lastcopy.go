@@ -32,7 +32,7 @@ func (s *Server) mayUnprotect(ctx context.Context, p core.Protection) error {
 	case len(p.Diverged) > 0:
 		return apiv1.Failure(apiv1.CodeConflict,
 			"choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
-			"cannot unprotect %s: %s", p.Domain, p.Divergence())
+			"cannot unprotect %s: %s", p.Domain, s.Cluster.State().WithoutRemovedHosts().Protections[p.Domain].Divergence())
 	case p.Spare.Node == "" || p.Spare.Node == p.Former || p.Phase == core.Recovering:
 		// There is no spare, or it is on the previous primary, to which unprotecting returns the guest. That also
 		// happens during a failover that has not finished.

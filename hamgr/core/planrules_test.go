@@ -141,3 +141,30 @@ func TestUsersSeeNoRuleAboutARemovedHost(t *testing.T) {
 		t.Error("the reason why the guest did not start on its own host is missing")
 	}
 }
+
+func TestNoAdviceToKeepADivergedCopyOnARemovedHost(t *testing.T) {
+	for name, c := range map[string]struct {
+		rules       func(*Protection)
+		want, omits string
+	}{
+		"the only other copy": {func(*Protection) {}, "removed; to continue without it, run hamgr disks g1 --keep h2", "corrupt"},
+		"it was chosen":       {func(p *Protection) { p.Chosen = "h1" }, "hamgr disks g1 --keep h2", "switching"},
+		"one of two":          {func(p *Protection) { p.Diverged = []string{"h1", "h3"} }, "--keep h2 or hamgr disks g1 --keep h3", "removed"},
+		"unclean disks": {
+			func(p *Protection) { p.Unflushed.Host, p.Unflushed.Previous = "h2", "h1" }, "may be corrupt", "choose one",
+		},
+	} {
+		cluster := newTimelineCluster(t, Buffer)
+		cluster.diverge()
+		cluster.setRules("g1", c.rules)
+		stored := cluster.guest().Divergence()
+		delete(cluster.Nodes, "h1")
+		got := cluster.WithoutRemovedHosts().Protections["g1"].Divergence()
+		if !strings.Contains(got, c.want) || strings.Contains(got, c.omits) || strings.Contains(got, "h1") {
+			t.Errorf("%s: got %q, want %q without %q and h1", name, got, c.want, c.omits)
+		}
+		if got := cluster.guest().Divergence(); got != stored {
+			t.Errorf("%s: the stored state says %q, want %q", name, got, stored)
+		}
+	}
+}

@@ -22,6 +22,14 @@ func (s State) WithoutRemovedHosts() State {
 		if slices.ContainsFunc(p.Copies, removed) {
 			p.Copies, changed = slices.DeleteFunc(slices.Clone(p.Copies), removed), true
 		}
+		if slices.ContainsFunc(p.Diverged, removed) {
+			changed = true
+			if left := slices.DeleteFunc(slices.Clone(p.Diverged), removed); len(left) > 0 {
+				p.Diverged = left
+			} else {
+				p.divergedRemoved = true // The divergence stays visible, because only an operator can end it.
+			}
+		}
 		for host := range p.Refused {
 			if removed(host) && host != p.Primary { // The primary's refusal says why the guest is off.
 				p.Refused, changed = withoutKey(p.Refused, host), true

@@ -13,12 +13,23 @@ func (p Protection) Divergence() string {
 	if len(p.Diverged) == 0 {
 		return ""
 	}
+	keep := func(host string) string {
+		return fmt.Sprintf("hamgr disks %s --keep %s", shell.Arg(p.Domain), shell.Arg(host))
+	}
+	if p.divergedRemoved {
+		state := "have diverged (split brain)"
+		if p.awaitsChoiceOfDisks() {
+			state = "are unclean and may be corrupt"
+		}
+		return fmt.Sprintf("its disks on %s %s, and the host with the other copy has been removed; to continue without "+
+			"it, run %s", p.Primary, state, keep(p.Primary))
+	}
 	if p.Chosen != "" && p.Chosen != p.Primary {
 		return fmt.Sprintf("it is switching from the copy on %s to the copy on %s", p.Primary, p.Chosen)
 	}
 	var choices []string
 	for _, host := range append([]string{p.Primary}, p.Diverged...) {
-		choices = append(choices, fmt.Sprintf("hamgr disks %s --keep %s", shell.Arg(p.Domain), shell.Arg(host)))
+		choices = append(choices, keep(host))
 	}
 	if p.awaitsChoiceOfDisks() {
 		return fmt.Sprintf("its disks on %s are unclean and may be corrupt, because their flush after a failover never "+

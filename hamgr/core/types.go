@@ -191,6 +191,8 @@ type Remarks struct {
 	Stopped      bool `json:"stopped,omitempty"`     // its primary has confirmed that no copy runs there
 	Starts       int  `json:"starts,omitempty"`      // successful restarts since it was last protected
 	Booted       bool `json:"booted,omitempty"`      // its primary has booted since the guest ran there
+
+	divergedRemoved bool // all hosts in Diverged have been removed; only WithoutRemovedHosts sets it
 }
 
 // Probe is how a guest's service is asked whether it answers. Without a URL it is not.
