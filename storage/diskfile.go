@@ -259,7 +259,7 @@ func control(f *os.File, name string, call func(fd int) error) error {
 
 // syncFile flushes a file that is not open any more. Use it only where the descriptor that wrote is gone.
 func syncFile(path string) error {
-	f, err := safepath.OpenFile(path, os.O_WRONLY, 0)
+	f, err := safepath.OpenFile(DataOf(path), os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}

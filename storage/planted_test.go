@@ -37,3 +37,29 @@ func TestImageInAPoolIsNotReachedThroughAPlantedLink(t *testing.T) {
 		t.Errorf("got %v and %v, want ErrPlanted", opened, created)
 	}
 }
+
+// An administrator's chown -R of disk_dir also changes the owner of the links into pools.
+func TestCopyInAPoolWorksAfterDiskDirWasGivenToQEMU(t *testing.T) {
+	check.NeedRoot(t)
+	l := newLife(t, (*life).protect)
+	check.Must(t, os.Lchown(l.Path(0), 65534, 65534))
+
+	if view, err := l.View(); err != nil {
+		t.Errorf("got %v, want a view", err)
+	} else {
+		view.Close()
+	}
+	check.Must(t, l.Close())
+	if err := l.syncFiles(); err != nil {
+		t.Errorf("got %v, want the closed images flushed", err)
+	}
+	l.wantBootable()
+}
+
+func TestLinkOutOfAPoolsDirectoryIsNoImage(t *testing.T) {
+	link := t.TempDir() + "/vda.raw"
+	check.Must(t, os.Symlink("/pool/g1"+PoolSuffix+"/..", link))
+	if got := DataOf(link); got != link {
+		t.Errorf("got %s, want the link itself", got)
+	}
+}

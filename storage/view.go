@@ -43,9 +43,9 @@ func (d *Disks) View() (*View, error) {
 
 	v := &View{replica: d, buffer: buffer}
 	for i := range d.disks {
-		f, err := safepath.OpenFile(d.Path(i), os.O_RDONLY|unix.O_DIRECT, 0)
+		f, err := safepath.OpenFile(DataOf(d.Path(i)), os.O_RDONLY|unix.O_DIRECT, 0)
 		if errors.Is(err, unix.EINVAL) { // The file system has no direct I/O, such as tmpfs before Linux 6.6.
-			f, err = safepath.Open(d.Path(i))
+			f, err = safepath.Open(DataOf(d.Path(i)))
 		}
 		if err != nil {
 			v.Close()

@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/qemuversion"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // Prepare starts a standby, and returns when it waits for its state. Its tap devices are muted: a filter drops
@@ -70,7 +71,7 @@ func prepareDisks(ctx context.Context, h *virt.Host, def *libvirtxml.Domain, spe
 	}
 	var images []string
 	for _, i := range spec.Disks {
-		images = append(images, i.Path)
+		images = append(images, storage.DataOf(i.Path))
 	}
 	return h.ChownToQEMU(ctx, def, images)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // redefine carries out a repair. An existing definition is replaced last, so that an interrupted repair is found again.
@@ -98,7 +99,7 @@ func (c promotedCopy) prepareFiles(ctx context.Context, h *virt.Host, t guestxml
 
 	var paths []string
 	for _, disk := range c.disks {
-		paths = append(paths, disk.Path)
+		paths = append(paths, storage.DataOf(disk.Path))
 	}
 	if err := h.ChownToQEMU(ctx, d, paths); err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -126,6 +127,22 @@ func TestImagesAreGivenToQEMU(t *testing.T) {
 	check.Must(t, os.Remove(path))
 	if err := s.prepareFiles(c); !errors.Is(err, syscall.ENOENT) {
 		t.Errorf("got %v without the image, want %v", err, syscall.ENOENT)
+	}
+}
+
+// An administrator's chown -R of disk_dir changes the owner of a link into a pool, but not that of the image.
+func TestImageInAPoolIsGivenToTheOwnerOfItsLink(t *testing.T) {
+	check.NeedRoot(t)
+	s := newSite(t, t.TempDir())
+	s.extraXML = s.settings() + `<seclabel type="static" model="dac"><label>+1234:+1234</label></seclabel>`
+	c := s.describedCopy()
+	link, data := c.disks["vda"].Path, createFile(t, t.TempDir()+"/g1"+storage.PoolSuffix, "vda.raw")
+	check.Must(t, errors.Join(os.Remove(link), os.Symlink(data, link), os.Lchown(link, 1234, 1234)))
+
+	check.Must(t, s.prepareFiles(c))
+	var st syscall.Stat_t
+	if err := syscall.Stat(data, &st); st.Uid != 1234 {
+		t.Errorf("got the owner %d (%v), want 1234", st.Uid, err)
 	}
 }
 
