@@ -64,15 +64,15 @@ func (d *decider) confirmDeadline(p Protection) time.Duration {
 	if d.state.storageBlocks(p, p.Primary) { // The flush itself may cause a stall, so this doubles too.
 		deadline = LostAfter
 	}
-	returns, _ := d.returnsFrom(p, p.Primary)
+	returns, _ := d.state.returnsFrom(p, p.Primary, d.view.Now)
 	return deadline << min(returns, maxBackoffDoublings)
 }
 
 // returnsFrom counts how often a host has recently failed to take the guest over, and returns the latest cause.
-func (d *decider) returnsFrom(p Protection, host string) (count int, cause string) {
-	for _, e := range d.state.Failures {
+func (s State) returnsFrom(p Protection, host string, now time.Time) (count int, cause string) {
+	for _, e := range s.Failures {
 		same := e.Kind == GiveBack && e.Domain == p.Domain && e.Node == host
-		if same && within(returnsCountFor, e.Time, d.view.Now) {
+		if same && within(returnsCountFor, e.Time, now) {
 			count, cause = count+1, e.Cause
 		}
 	}
@@ -85,7 +85,7 @@ func (d *decider) restsAfterReturn(p Protection) string {
 	if d.host(p.Primary).urgent() || !within(returnBackoff<<maxBackoffDoublings, p.Since, d.view.Now) {
 		return ""
 	}
-	returns, cause := d.returnsFrom(p, p.Backup)
+	returns, cause := d.state.returnsFrom(p, p.Backup, d.view.Now)
 	if returns == 0 || !within(returnBackoff<<min(returns-1, maxBackoffDoublings), p.Since, d.view.Now) {
 		return ""
 	}
@@ -138,10 +138,12 @@ func MoveAwaitsFlush(s State, v View, p Protection) bool {
 }
 
 // IsMerelySlow reports whether a RunsUnflushed comes from disks that are slow rather than stalled, so that a move need
-// not wait for them. An older host cannot tell, and no move to its slow disks would ever succeed.
+// not wait for them. An older host cannot tell. Its disks count as slow if they have been resynced after a return.
 func (s State) IsMerelySlow(c Command) bool {
 	p := s.Protections[c.Domain]
-	return (c.Planned || !s.Nodes[p.Primary].Supports(FeaturePausedMoves)) && !s.storageBlocks(p, p.Primary)
+	returns, _ := s.returnsFrom(p, p.Primary, c.Time)
+	wasSlow := c.Planned || returns > 0 && !s.Nodes[p.Primary].Supports(FeaturePausedMoves)
+	return wasSlow && !s.storageBlocks(p, p.Primary)
 }
 
 // proposedReturn is State.Proposal for GiveBack. If the guest may have run on the host that gives it up, the failover

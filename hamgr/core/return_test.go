@@ -355,6 +355,10 @@ func TestMoveIsUrgentOnlyIfItsHostIsGoingAway(t *testing.T) {
 }
 
 func TestDiskIsMerelySlowUnlessItIsKnownToBeStalled(t *testing.T) {
+	older := func(c *runningCluster) { c.Nodes["h2"] = Node{RunID: "a/11"} }
+	returned := func(c *runningCluster) {
+		c.Failures = []Event{{Kind: GiveBack, Domain: "g1", Node: "h2", Time: c.view.Now}}
+	}
 	for name, test := range map[string]struct {
 		wasSlow bool
 		arrange func(*runningCluster)
@@ -363,10 +367,12 @@ func TestDiskIsMerelySlowUnlessItIsKnownToBeStalled(t *testing.T) {
 		"it was slow before":  {true, func(*runningCluster) {}, true},
 		"it was quick before": {false, func(*runningCluster) {}, false},
 		"it has stalled":      {true, reportsPart("h2", StoragePart, HealthStalled, "g1"), false},
-		"an older host":       {false, func(c *runningCluster) { c.Nodes["h2"] = Node{RunID: "a/11"} }, true},
+		"it has been late":    {false, returned, false},
+		"an older host":       {false, older, false},
+		"its second attempt":  {false, func(c *runningCluster) { older(c); returned(c) }, true},
 	} {
 		c := unconfirmedOnH2(t, true)
 		test.arrange(c)
-		wantEqual(t, name, c.IsMerelySlow(Command{Kind: RunsUnflushed, Domain: "g1", Planned: test.wasSlow}), test.want)
+		wantEqual(t, name, c.IsMerelySlow(Command{Kind: RunsUnflushed, Domain: "g1", Planned: test.wasSlow, Time: c.view.Now}), test.want)
 	}
 }

@@ -133,7 +133,11 @@ func (s *session) mayMove(moving bool) bool {
 		ahead, b := &flushAhead{}, s.stream.backup
 		s.ahead = ahead
 		p.run(func(t *task) {
-			_, err := protocol.FlushAhead(func() (time.Duration, error) { return b.flushFor(t) })
+			took, err := protocol.FlushAhead(func() (time.Duration, error) { return b.flushFor(t) })
+			reboots := o.Mode == core.ModeRestart && p.w.schedule.VMs[s.j.vm].Migration == 0
+			if reboots && took > protocol.SlowestFlushBeforeBoot {
+				err = errors.New("it would have to boot from slow disks")
+			}
 			if ahead.done = err == nil; err != nil {
 				s.j.Tell(core.Command{Kind: core.MoveFailed, Domain: o.Domain, Generation: o.Generation, Cause: err.Error()})
 			}

@@ -31,6 +31,16 @@ func TestMoveToABusyDiskKeepsItsOutageLimit(t *testing.T) {
 	}
 }
 
+func TestGuestIsNotRebootedOntoABusyDisk(t *testing.T) {
+	for flush, want := range map[time.Duration]string{3 * time.Second: "h2", 7 * time.Second: "h1", 25 * time.Second: "h1"} {
+		w, s := NewWorld(nil), busyDisk(core.ModeRestart, flush)
+		s.VMs[0].Migration, s.Planned, s.Disks = 0, want == "h2", true
+		if v, stats := w.Run(s, NoMutant); v != nil || stats.GivenBack > 0 || w.ownerOf(w.vms[0]) != want {
+			t.Errorf("got %v with flushes of %v, want the guest on %s:\n%s", v, flush, want, story(s, NoMutant))
+		}
+	}
+}
+
 // Without an earlier flush, the destination cannot tell its slow disk from one that has just stalled.
 func TestPausedGuestReturnsWithinItsOutageLimit(t *testing.T) {
 	for _, mode := range modes {

@@ -194,6 +194,7 @@ func (w *World) checkProgress() {
 				domains[g.id], ms(w.now-g.heard), names[i], o.Phase, o.Primary)
 		}
 	}
+	owed = owed || slices.ContainsFunc(w.vms, (*vm).isBusy) // The flushes ahead of a move can outlast progressLimit.
 	if w.outlasts && !w.stable && (recovered || w.now > p.began+progressLimit && !owed || w.now > p.began+3*progressLimit) {
 		w.endLastingFaults(recovered)
 	}

@@ -13,9 +13,9 @@ const FlushPatience = 2 * time.Second
 // QuickFlush is the duration below which a flush suggests that the next one ends well within FlushPatience.
 const QuickFlush = FlushPatience / 2
 
-// SlowestFlushBeforeBoot rules out a move by reboot to slower disks. A boot waits for the flush, so the guest would miss
-// the deadline there, and be rebooted again on its old host.
-const SlowestFlushBeforeBoot = core.LostAfter * 3 / 4
+// SlowestFlushBeforeBoot rules out a move by reboot to slower disks. A boot waits for a flush that is under way, and then
+// for its own. The guest would miss the deadline there, and be rebooted again on its old host.
+const SlowestFlushBeforeBoot = core.LostAfter / 2
 
 // maxFlushesAhead limits FlushAhead on a disk whose flushes are all slow, but vary widely.
 const maxFlushesAhead = 10

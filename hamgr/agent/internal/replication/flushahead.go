@@ -91,23 +91,28 @@ func flushAhead(ctx context.Context, flush func(context.Context) (time.Duration,
 }
 
 // awaitQuickDisks delays a session while the guest's own disks are so slow that QEMU would pause the guest for longer
-// than the delay limit. It gives up after flushAheadTimeout, because a replica is the way off a disk that is dying.
+// than the delay limit. A guest that must leave its host does not wait. After flushAheadTimeout, a session in restart
+// mode starts anyway, because it pauses the guest only once, and a replica is the way off a disk that is dying.
 func (l *link) awaitQuickDisks(cluster Cluster, stats *Stats) error {
 	defer stats.awaitFlush(false)
-	ctx, cancel := context.WithTimeout(l.ctx, flushAheadTimeout)
+	unhurried, stop := whileUnhurried(l.ctx, l.node, l.policy)
+	defer stop()
+	ctx, cancel := context.WithTimeout(unhurried, flushAheadTimeout)
 	defer cancel()
-	reported := false
-	_ = wait.Until(ctx, slowDiskPause, func() bool {
+	problem, reported := "its disks on "+l.policy.Primary+" flush so slowly that replication would pause it", false
+	err := wait.Until(ctx, slowDiskPause, func() bool {
 		took, err := l.flushOwnDisks(ctx)
 		quick := err == nil && took < pacing.MaxDelay
 		if !quick && !reported && ctx.Err() == nil {
 			reported = true
 			stats.awaitFlush(true)
-			cluster.Report(l.command(core.Trouble, fmt.Sprintf("its sync waits for up to %v, because its disks on %s flush so "+
-				"slowly that replication would pause it", flushAheadTimeout, l.policy.Primary)), nil)
+			cluster.Report(l.command(core.Trouble, "its sync waits, because "+problem), nil)
 		}
 		return quick
 	})
+	if err != nil && unhurried.Err() == nil && l.policy.Mode != core.ModeRestart {
+		return errors.New(problem + "; repair them, or switch it to restart mode")
+	}
 	return context.Cause(l.ctx)
 }
 

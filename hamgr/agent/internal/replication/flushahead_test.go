@@ -122,7 +122,7 @@ func TestSessionWaitsWhileItWouldPauseTheGuest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, reports, began := newFixture(t, core.Buffer).link, &reportLog{}, time.Now()
+				l, reports, began := newFixture(t, core.ModeRestart).link, &reportLog{}, time.Now()
 				withDisks(t, l, c.flush)
 				slow := l.flushImage
 				l.flushImage = func(path string) error {
@@ -140,6 +140,19 @@ func TestSessionWaitsWhileItWouldPauseTheGuest(t *testing.T) {
 					t.Error("the status must show a slow disk for as long as the session waits for it")
 				}
 			})
+		})
+	}
+}
+
+func TestCheckpointsStartOnASlowDiskOnlyIfTheGuestMustLeave(t *testing.T) {
+	for leaves, want := range map[time.Duration]time.Duration{time.Minute: time.Minute, time.Hour: flushAheadTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			l, began := newFixture(t, core.Buffer).link, time.Now()
+			l.node.Cluster = leavingAt{at: began.Add(leaves)}
+			withDisks(t, l, 7*time.Second)
+			if err := l.awaitQuickDisks(&reportLog{}, NewStats()); (err == nil) != (leaves == want) || time.Since(began) != want {
+				t.Errorf("got %v after %v on a host that shuts down after %v", err, time.Since(began), leaves)
+			}
 		})
 	}
 }
