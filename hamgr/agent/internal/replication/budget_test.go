@@ -96,3 +96,35 @@ func TestTooLargeCheckpointDelaysTheNextSession(t *testing.T) {
 		}
 	}
 }
+
+// A guest of 1 GiB rewrites the same pages faster than the link carries them, as a garbage collector does.
+func TestOnlyAWorkingSetBeyondTheBudgetIsThrottled(t *testing.T) {
+	const link, dirty = 1000e6, 3000e6
+	f, now := flowControl{budget: checkpointBudget(1 << 30), rate: link, peak: link}, time.Unix(1e9, 0)
+	ran := 25 * time.Millisecond
+	for _, phase := range []struct {
+		mib       int
+		throttled bool
+	}{{1, false}, {80, false}, {120, false}, {200, true}, {1, false}, {80, false}} {
+		var running, paused time.Duration
+		for running+paused < time.Minute {
+			bytes := min(int(dirty*ran.Seconds()), phase.mib<<20)
+			held, transfer := f.holds(bytes, ran), timeFor(bytes, link)
+			running, now = running+ran, now.Add(ran)
+			if held {
+				paused, now = paused+transfer, now.Add(transfer)
+			}
+			f.committed(now, bytes, ran, transfer, held)
+			if ran = max(transfer, 25*time.Millisecond); held {
+				ran = f.slice
+			}
+			if held && f.longest > 0 {
+				ran = min(ran, f.longest)
+			}
+		}
+		if got := paused > time.Second; got != phase.throttled || f.lasting(now) != phase.throttled {
+			t.Errorf("%d MiB: the guest ran for %v and was paused for %v, want throttled = %t",
+				phase.mib, running, paused, phase.throttled)
+		}
+	}
+}

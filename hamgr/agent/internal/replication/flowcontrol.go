@@ -16,8 +16,8 @@ import (
 // two limits assume that the next pages will not compress.
 //
 // A checkpoint also has to fit into the memory that the backup host has counted for it. Epochs are shortened to keep it
-// within that budget, and the guest stays paused if a commit alone would let it exceed that. The first checkpoints of a
-// burst borrow the host's free memory (storage.Replica.BorrowFrom).
+// within that budget. Once a checkpoint has exceeded it, the guest also stays paused if a commit alone would let it do
+// so again. The first checkpoints of a burst borrow the host's free memory (storage.Replica.BorrowFrom).
 
 const (
 	// transferTarget is the transfer time that flow control aims at. Output waits for about that long.
@@ -47,8 +47,9 @@ const (
 
 // flowControl decides when a guest is throttled.
 type flowControl struct {
-	budget  int           // the size that checkpoints should stay below, in bytes; 0 if there is none
-	longest time.Duration // the longest epoch that the budget allows; 0 if the guest is far below it
+	budget   int           // the size that checkpoints should stay below, in bytes; 0 if there is none
+	longest  time.Duration // the longest epoch that the budget allows; 0 if the guest is far below it
+	exceeded bool          // a checkpoint has exceeded the budget since the guest was last far below it
 
 	rate     float64       // bytes of pages per second, before encoding; 0 until measured
 	peak     float64       // the most bytes per second that the link has carried, after encoding
@@ -70,10 +71,11 @@ func (f *flowControl) affordable(bytes int, ran time.Duration) time.Duration {
 	return max(time.Duration(float64(ran)*float64(f.budget/2)/float64(bytes)), minSlice)
 }
 
-// outgrowsBudget reports whether the guest would run for longer than it can afford during a transfer.
+// outgrowsBudget reports whether the guest would run for longer than it can afford during a transfer. Its rate
+// alone does not show that, because a guest that rewrites the same pages stays within the budget however long it runs.
 func (f *flowControl) outgrowsBudget(bytes int, ran, transfer time.Duration) bool {
 	longest := f.affordable(bytes, ran)
-	return longest > 0 && transfer > longest
+	return (f.exceeded || bytes > f.budget) && longest > 0 && transfer > longest
 }
 
 // transferTime estimates how long pages take to reach the backup host.
@@ -145,6 +147,7 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 
 	sliced := f.slice > 0
 	f.slice, f.longest = 0, f.affordable(bytes, ran)
+	f.exceeded = f.longest > 0 && (f.exceeded || bytes > f.budget)
 	if held {
 		f.slice = f.nextSlice(bytes, ran, transfer)
 	}
