@@ -337,7 +337,8 @@ func (r *Replica) AddPages(payload []byte) error {
 		return fmt.Errorf("%w: pages outside of a checkpoint", ErrIncomplete)
 	}
 	s := &r.stage
-	pages, records, err := wire.ExpandPages(s.buffer(), payload, r.readCommitted)
+	pages, records, err := wire.ExpandPages(s.expanded[:0], payload, r.readCommitted)
+	s.expanded = pages
 	if err == nil {
 		err = wire.ParsePages(pages, r.check)
 	}

@@ -18,6 +18,8 @@ const (
 	chunkSize = 1 << 20
 	// minChunks is the number of chunks that a stage keeps however small its checkpoints are.
 	minChunks = 8
+	// A stage that is larger than smallStage leaves hostReserve bytes of the host's memory free.
+	smallStage, hostReserve = 32 << 20, 64 << 20
 )
 
 // stage is a checkpoint on its way in. Its memory is outside the Go heap, where the garbage collector would reserve as
@@ -29,14 +31,18 @@ type stage struct {
 	count  uint64   // of the records that have arrived
 	device []byte
 
+	expanded []byte // the records of the latest frame, whose memory is reused for the next
+
 	size  uint64                 // the capacity of all chunks
 	share uint64                 // the size that needs no loan
 	free  func() (uint64, error) // see Replica.BorrowFrom; nil: loans have no limit
 }
 
-// BorrowFrom limits the memory in which checkpoints are staged. A replica may always use an eighth of its guest's
-// memory. It borrows the rest until the commit, but never more than the number of bytes that free returns. Loans reduce
-// the host's free memory, so one replica gets at most half of it, and the next one half of the remainder.
+// BorrowFrom limits the memory in which checkpoints are staged. A replica may use an eighth of its guest's memory. It
+// borrows the rest until the commit, but never more than the number of bytes that free returns. Loans reduce the host's
+// free memory, so one replica gets at most half of it, and the next one half of the remainder.
+//
+// Nobody sets that eighth aside, so a large stage does not get it if the host is about to run out of memory.
 func (r *Replica) BorrowFrom(free func() (uint64, error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,18 +53,9 @@ func (s *stage) reset(epoch uint64) {
 	s.epoch, s.used, s.count, s.device = epoch, 0, 0, nil
 }
 
-// buffer returns the empty rest of the current chunk. Records that are built there need not be copied by add.
-func (s *stage) buffer() []byte {
-	if s.used == 0 {
-		return nil
-	}
-	chunk := s.chunks[s.used-1]
-	return chunk[len(chunk):]
-}
-
 // add appends page records.
 func (s *stage) add(records []byte) error {
-	for s.used == 0 || len(records) > cap(s.buffer()) {
+	for s.used == 0 || len(s.chunks[s.used-1])+len(records) > cap(s.chunks[s.used-1]) {
 		if s.used == len(s.chunks) {
 			if err := s.grow(max(chunkSize, len(records))); err != nil {
 				return err
@@ -74,8 +71,12 @@ func (s *stage) add(records []byte) error {
 // grow allocates a chunk. A failed measurement of the free memory is no reason to give up the replica.
 func (s *stage) grow(bytes int) error {
 	size := s.size + uint64(bytes)
-	if size > s.share && s.free != nil {
-		if free, err := s.free(); err == nil && size-s.share > free {
+	need := size - min(size, s.share)
+	if size > smallStage {
+		need = max(need, hostReserve)
+	}
+	if need > 0 && s.free != nil {
+		if free, err := s.free(); err == nil && need > free {
 			return ErrTooLarge
 		}
 	}

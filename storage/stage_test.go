@@ -124,3 +124,41 @@ func TestLargeStageIsFreed(t *testing.T) {
 		t.Error("a chunk was still mapped after Discard")
 	}
 }
+
+// Admission counts no share for a guest in huge pages, and does not set aside the shares of earlier replicas.
+func TestShareDoesNotTakeTheHostsLastMemory(t *testing.T) {
+	const memory, dirty = 512 * mib, 40 * mib
+	for name, c := range map[string]struct {
+		free uint64
+		want error
+	}{
+		"the host has room": {free: dirty + 70*mib},
+		"the host is full":  {free: dirty, want: ErrTooLarge},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := openInMemory(t, tmpfsFile(t, 1), memory)
+			r.BorrowFrom(func() (uint64, error) { return c.free - min(c.free, r.stage.size), nil })
+			check.Must(t, commitData(r, 20*mib, 15, 1))
+			if err := commitData(r, dirty, 15, 2); !errors.Is(err, c.want) {
+				t.Fatalf("got %v, want %v", err, c.want)
+			}
+			if c.want != nil {
+				wantData(t, r, 20*mib, 1)
+			}
+		})
+	}
+}
+
+func TestStagingMakesNoGarbage(t *testing.T) {
+	r := openInMemory(t, tmpfsFile(t, 1), 64*mib)
+	frame := make([]byte, 15*(16+wire.PageSize))
+	allocations := testing.AllocsPerRun(10, func() {
+		check.Must(t, r.Begin(7, 1))
+		for range 40 {
+			check.Must(t, r.AddPages(frame))
+		}
+	})
+	if allocations > 0 {
+		t.Errorf("got %.0f allocations for each checkpoint, want none", allocations)
+	}
+}
