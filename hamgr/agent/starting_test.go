@@ -15,8 +15,9 @@ import (
 
 // TestRequestsBeforeRun asks an agent that has not started, as on a host that waits for a leader.
 func TestRequestsBeforeRun(t *testing.T) {
+	const diskDir = "/dev/null/disks" // Its probe outlives a cancelled check, and must not be able to create it.
 	a := New(node.New(node.Config{
-		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: t.TempDir(), MemoryDir: t.TempDir(),
+		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: diskDir, MemoryDir: t.TempDir(),
 		Log: slog.New(slog.DiscardHandler),
 	}, noCluster{}))
 	over, cancel := context.WithCancel(t.Context())
