@@ -65,10 +65,14 @@ func (s *Stats) awaitFlush(waits bool) { s.Update(func(now *apiv1.Stats) { now.A
 
 // whileUnhurried returns a context that ends when the guest's move becomes urgent.
 func whileUnhurried(ctx context.Context, n *node.Node, o core.Protection) (context.Context, context.CancelFunc) {
+	return untilState(ctx, n, func(s core.State) bool { return s.MoveIsUrgent(o) })
+}
+
+func untilState(ctx context.Context, n *node.Node, ends func(core.State) bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		_ = wait.Until(ctx, node.Pause, func() bool { return n.Cluster.State().MoveIsUrgent(o) })
+		_ = wait.Until(ctx, node.Pause, func() bool { return ends(n.Cluster.State()) })
 	}()
 	return ctx, cancel
 }
@@ -91,11 +95,14 @@ func flushAhead(ctx context.Context, flush func(context.Context) (time.Duration,
 }
 
 // awaitQuickDisks delays a session while the guest's own disks are so slow that QEMU would pause the guest for longer
-// than the delay limit. A guest that must leave its host does not wait. After flushAheadTimeout, a session in restart
+// than the delay limit. A guest whose host is going away does not wait. After flushAheadTimeout, a session in restart
 // mode starts anyway, because it pauses the guest only once, and a replica is the way off a disk that is dying.
 func (l *link) awaitQuickDisks(cluster Cluster, stats *Stats) error {
 	defer stats.awaitFlush(false)
-	unhurried, stop := whileUnhurried(l.ctx, l.node, l.policy)
+	unhurried, stop := untilState(l.ctx, l.node, func(s core.State) bool { // A delayed guest would only freeze again.
+		self := s.Nodes[l.policy.Primary]
+		return self.Leaving || self.Failing || self.Reported
+	})
 	defer stop()
 	ctx, cancel := context.WithTimeout(unhurried, flushAheadTimeout)
 	defer cancel()

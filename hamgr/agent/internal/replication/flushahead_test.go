@@ -43,11 +43,12 @@ func (b *slowBackup) FlushReplica(ctx context.Context, _ string, _ uint64) (int6
 // leavingAt is a cluster in which h1 begins to shut down at some time.
 type leavingAt struct {
 	node.Cluster
-	at time.Time
+	at    time.Time
+	parts map[string][]core.PartRecord
 }
 
 func (c leavingAt) State() core.State {
-	return core.State{Nodes: map[string]core.Node{"h1": {Leaving: !time.Now().Before(c.at)}}}
+	return core.State{Nodes: map[string]core.Node{"h1": {Leaving: !time.Now().Before(c.at)}}, Parts: c.parts}
 }
 
 // moveTo returns a guest with disks whose host begins to shut down after the given time.
@@ -148,7 +149,8 @@ func TestCheckpointsStartOnASlowDiskOnlyIfTheGuestMustLeave(t *testing.T) {
 	for leaves, want := range map[time.Duration]time.Duration{time.Minute: time.Minute, time.Hour: flushAheadTimeout} {
 		synctest.Test(t, func(t *testing.T) {
 			l, began := newFixture(t, core.Buffer).link, time.Now()
-			l.node.Cluster = leavingAt{at: began.Add(leaves)}
+			slow := core.PartRecord{Part: core.Part{Kind: core.StoragePart, Health: core.HealthSlow, Delayed: []string{"g1"}}}
+			l.node.Cluster = leavingAt{at: began.Add(leaves), parts: map[string][]core.PartRecord{"h1": {slow}}}
 			withDisks(t, l, 7*time.Second)
 			if err := l.awaitQuickDisks(&reportLog{}, NewStats()); (err == nil) != (leaves == want) || time.Since(began) != want {
 				t.Errorf("got %v after %v on a host that shuts down after %v", err, time.Since(began), leaves)
