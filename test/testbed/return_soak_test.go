@@ -26,8 +26,11 @@ func TestMoveAvoidsAStalledDisk(t *testing.T) {
 	}
 	must(t, b.WaitPing(t.Context(), guestAddr))
 	resume()
-	if now := protectedNow(t, b); now.Generation != p.Generation {
-		t.Errorf("got g1 on %s in generation %d, want it never handed over", now.Primary, now.Generation)
+	protectedNow(t, b) // A stalled journal also blocks the commits, so the guest may have needed a resync.
+	for _, e := range b.since(t) {
+		if e.Kind == core.FailOver || e.Kind == core.Assign && e.Target != p.Backup {
+			t.Errorf("got the event %+v, want neither a handover nor a copy to a third host", e)
+		}
 	}
 	r.check(t)
 }
