@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,7 +19,7 @@ import (
 
 // This file compares the images in pools with the versions that the mark of a closed replica records; see
 // imageversion.go. An altered copy is Unclean rather than Failed: an operator can still boot it, and a checksum resync
-// can use its blocks. An unexpected time without further evidence only rules out a bitmap resync.
+// can use its blocks. An unexpected time only rules out a bitmap resync, unless the image has no checksums to clear it.
 
 var errAltered = errors.New("was changed by another program, and may have been restored from a backup")
 
@@ -29,6 +30,7 @@ const noBoot = "none"
 func (i *Info) checkVersions(mark note) {
 	i.touched, i.versions = i.note.Changed, map[string]imageVersion{}
 	var times stamp
+	oldest := int64(math.MaxInt64)
 	for _, path := range i.Files {
 		ofCommit := filepath.Ext(path) == ".raw" || IsStagingOverlay(path) && i.note.Later != ""
 		if !ofCommit || poolOf(path) == "" || i.isObsolete(path) {
@@ -42,11 +44,30 @@ func (i *Info) checkVersions(mark note) {
 			return
 		}
 		times.Files, times.Sum = times.Files+1, times.Sum+modified
+		oldest = min(oldest, modified)
 	}
 
 	if !mark.Versioned && !i.note.Sealed { // The flush record is older than the commit.
 		i.touched = i.note.Changed || times != i.note.Stamp
+		if !i.Altered && times.isBefore(i.note.Stamp) {
+			i.setAltered("an image in a pool", oldest)
+		}
 	}
+}
+
+// isBefore reports whether the times of the same files have gone back by more than a cut to whole seconds explains.
+func (s stamp) isBefore(recorded stamp) bool {
+	return s.Files > 0 && s.Files == recorded.Files && recorded.Sum-s.Sum >= int64(s.Files)*int64(time.Second)
+}
+
+// setAltered makes a copy that can be booted Unclean, and no newer than the modification time of its altered image.
+func (i *Info) setAltered(image string, modified int64) {
+	if i.Until.IsZero() {
+		return
+	}
+	i.FlushedAt = slices.MinFunc([]time.Time{cmp.Or(i.FlushedAt, i.Until), time.Unix(0, modified)}, time.Time.Compare)
+	i.State, i.Altered, i.Until = Unclean, true, i.FlushedAt
+	i.Err = fmt.Errorf("%s %w", image, errAltered)
 }
 
 // checkVersion is checkVersions for one image. It returns the image's modification time.
@@ -67,18 +88,19 @@ func (i *Info) checkVersion(path string, versioned bool) (modified int64, err er
 		i.touched = i.touched || versioned
 		return now.Modified, err
 	}
-	if !versioned { // A count from before a downgrade says nothing about the writes of the older release.
-		now.Count = 0
+	n := i.note
+	if !versioned {
+		now.Count = 0 // A count from before a downgrade says nothing about the writes of the older release.
+		// If that release was interrupted after a seal, the flush record is that of an earlier commit.
+		n.Unpinned = n.Unpinned || i.Until.Sub(i.flushed.Until) > time.Microsecond
 	}
 
-	altered, err := isAltered(image, then, now, i.note.Sealed)
+	altered, err := isAltered(image, then, now, n)
 	i.touched = i.touched || altered || !SameTime(then.Modified, now.Modified)
 	switch {
-	case altered && !i.Until.IsZero():
-		i.FlushedAt = slices.MinFunc([]time.Time{cmp.Or(i.FlushedAt, i.Until), time.Unix(0, now.Modified)}, time.Time.Compare)
-		i.State, i.Altered, i.Until = Unclean, true, i.FlushedAt
-		i.Err = fmt.Errorf("%s %w", image.Name(), errAltered)
-	case !altered && now.Count <= then.Count:
+	case altered:
+		i.setAltered(image.Name(), now.Modified)
+	case now.Count <= then.Count:
 		i.versions[filepath.Base(path)] = then
 	}
 	return now.Modified, err
@@ -94,8 +116,8 @@ func versionOf(image *os.File) (v imageVersion, err error) {
 	return v.withStat(stat), err
 }
 
-// isAltered reports whether there is proof that an image does not have its recorded version, or a later one.
-func isAltered(image *os.File, then, now imageVersion, sealed bool) (bool, error) {
+// isAltered reports whether an image does not seem to have its recorded version, or a later one.
+func isAltered(image *os.File, then, now imageVersion, n note) (bool, error) {
 	if now.Count != 0 && now.Count != then.Count {
 		return now.Count < then.Count, nil
 	}
@@ -104,9 +126,11 @@ func isAltered(image *os.File, then, now imageVersion, sealed bool) (bool, error
 	switch {
 	case now.Modified == then.Modified:
 		return false, nil
-	case then.Samples == samples{}:
-		return replaced && !SameTime(then.Modified, now.Modified), nil
-	case now.Modified > then.Modified && !sealed && !replaced: // A guest may run from it before its promotion is stored.
+	case then.Samples == samples{}: // Only the time can show a restore in place.
+		copiedWithCount := now.Count != 0 && now.Inode != then.Inode
+		unexpected := replaced || now.Modified < then.Modified || n.Sealed && !n.Unpinned
+		return unexpected && !copiedWithCount && !SameTime(then.Modified, now.Modified), nil
+	case now.Modified > then.Modified && !n.Sealed && !replaced: // A guest may run from it before its promotion is stored.
 		return false, nil
 	}
 

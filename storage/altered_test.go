@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -109,7 +110,7 @@ func TestWriteDuringAnInspectionIsNoChangeByAnotherProgram(t *testing.T) {
 	now := then
 	now.Modified--
 	check.Must(t, errors.Join(l.fill(2, 'b'), l.commit(2)))
-	if altered, err := isAltered(image, then, now, false); altered || err != nil {
+	if altered, err := isAltered(image, then, now, note{}); altered || err != nil {
 		t.Errorf("got %t and %v, want no proof", altered, err)
 	}
 }
@@ -273,7 +274,6 @@ func TestSnapshotOfARunningGuestIsOlderThanItsDemotedImage(t *testing.T) {
 
 	check.Must(t, Demote(p.path, wire.Hello{Session: "a", Disks: p.layout}, time.Now()))
 	p.cutAllPower()
-	check.Must(t, shiftTime(p.Path(0), -time.Hour))
 	p.wantState(Consistent)
 	running.restore(t, rollback)
 	p.wantState(Unclean)
@@ -311,8 +311,8 @@ func TestCopiesOfTheLastRelease(t *testing.T) {
 		want       State
 	}{
 		"unchanged":         {change: func(*life) {}, want: Consistent},
-		"an earlier time":   {change: shift, want: Consistent},
-		"after a downgrade": {change: shift, downgraded: true, want: Consistent},
+		"an earlier time":   {change: shift, want: Unclean},
+		"after a downgrade": {change: func(*life) {}, downgraded: true, want: Consistent},
 		"rolled back":       {change: shift, ctimeAhead: time.Hour, want: Unclean},
 		"with an old count": {change: shift, ctimeAhead: time.Hour, downgraded: true, want: Unclean},
 		"replaced":          {change: func(l *life) { backUp(l.t, l.Path(0)).restore(l.t, restoreTools["rsync"]) }, want: Unclean},
@@ -326,8 +326,80 @@ func TestCopiesOfTheLastRelease(t *testing.T) {
 				}
 				c.change(l)
 				l.wantState(c.want)
-				l.wantBitmapResync(t, name == "unchanged")
+				l.wantBitmapResync(t, c.want == Consistent)
 			})
 		}
 	}
+}
+
+func TestRestoreInPlaceUnderTheMarksOfTheLastRelease(t *testing.T) {
+	for name, c := range map[string]struct {
+		sealed bool
+		age    time.Duration
+		tool   restoreTool
+		want   State
+	}{
+		"cp -p":                      {true, time.Hour, inPlaceWithTimes, Unclean},
+		"cp":                         {true, 0, restoreTool{}, Unclean},
+		"newer than the last flush":  {false, 2 * time.Second, inPlaceWithTimes, Unclean},
+		"whole seconds":              {true, 0, restoreTool{precision: time.Second}, Consistent},
+		"whole seconds and unsealed": {false, 0, restoreTool{precision: time.Second}, Consistent},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect)
+			l.asInRelease(c.sealed, 0)
+			flushed := Inspect(l.dir).flushed.Until
+			check.Must(t, errors.Join(unix.Removexattr(l.Path(0), countAttribute), os.Chtimes(l.at("1/"+replicaMark), flushed, flushed)))
+			old := backUp(t, l.Path(0))
+			if c.want == Unclean {
+				old.data, old.modified = bytes.Repeat([]byte{1}, 2*Block), old.modified.Add(-c.age)
+			}
+			old.restore(t, c.tool)
+			l.wantState(c.want)
+		})
+	}
+}
+
+func TestSealOfTheLastReleaseMayBeNewerThanItsFlushRecord(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	l.asInRelease(true, 0)
+	sealed := Inspect(l.dir).flushed.Until.Add(time.Minute)
+	check.Must(t, errors.Join(shiftTime(l.Path(0), time.Minute), os.Chtimes(l.at("1/"+replicaMark), sealed, sealed)))
+	l.wantState(Consistent)
+}
+
+// demote turns a replica into a primary copy and back, which leaves its images without checksums.
+func (l *life) demote() error {
+	return errors.Join(l.Freeze(2), l.Sync(), l.Close(), Demote(l.dir, wire.Hello{Session: "a", Disks: l.layout}, time.Now()))
+}
+
+func TestRestoreOfADemotedImageMakesItUnclean(t *testing.T) {
+	for name, tool := range restoreTools {
+		t.Run(name, func(t *testing.T) {
+			l, old := newLifeWithBackup(t)
+			check.Must(t, l.demote())
+			old.restore(t, tool)
+			l.wantState(Unclean)
+		})
+	}
+}
+
+func TestBackupProgramThatReadsADemotedImageIsHarmless(t *testing.T) {
+	for _, precision := range []time.Duration{time.Nanosecond, time.Microsecond, time.Second} {
+		l := newLife(t, (*life).protect, (*life).demote)
+		check.Must(t, os.Chtimes(l.Path(0), time.Now(), backUp(t, l.Path(0)).modified.Truncate(precision)))
+		l.wantState(Consistent)
+		l.wantBitmapResync(t, true)
+	}
+}
+
+func TestResyncMayGiveADemotedImageALaterTime(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).demote)
+	if err := l.failing("flush replica", unix.EIO, l.resume); !errors.Is(err, unix.EIO) {
+		t.Fatalf("got %v, want no resync before the mark allows it", err)
+	}
+	check.Must(t, errors.Join(l.resume(), l.KeepOlder(nil), l.crash(), shiftTime(l.Path(0), time.Hour)))
+	l.wantState(Consistent)
+	check.Must(t, shiftTime(l.Path(0), -2*time.Hour))
+	l.wantState(Unclean)
 }

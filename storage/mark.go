@@ -80,10 +80,24 @@ func (n note) writeWithVersions(mark *os.File, files []*diskFile) error {
 // reserving space. It needs no flush, because a wrong time costs only the bitmap resync. The caller holds d.mu.
 func (d *Disks) recordTimes() error {
 	intact := d.broken == nil || IsUnmounted(d.broken)
-	if !d.whole || d.kept || !intact || !slices.ContainsFunc(d.files, func(f *diskFile) bool { return f.pool != "" }) {
+	if !d.whole || d.kept || !intact || !d.usesPool() {
 		return nil
 	}
 	return d.rewriteMark(d.noted)
+}
+
+func (d *Disks) usesPool() bool {
+	return slices.ContainsFunc(d.files, func(f *diskFile) bool { return f.pool != "" })
+}
+
+// unpin durably allows a resync to give sealed images in pools later times.
+func (d *Disks) unpin() error {
+	n := d.noted
+	if !n.Sealed || !d.usesPool() {
+		return nil
+	}
+	n.Unpinned = true
+	return d.syncMark(n)
 }
 
 func (n note) writeTo(mark *os.File) error {
@@ -141,7 +155,7 @@ func (d *Disks) beforeChange() error {
 		return nil
 	}
 	if n.Sealed {
-		n.Sealed, n.Boot = false, BootID()
+		n.Sealed, n.Unpinned, n.Boot = false, false, BootID()
 	}
 	n.Partial = partial
 	if err := d.syncMark(n); err != nil {

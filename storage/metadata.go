@@ -40,6 +40,8 @@ type note struct {
 	Later string `json:"later,omitempty"`
 	// Sealed means that the images were flushed and have not been written since.
 	Sealed bool `json:"sealed,omitempty"`
+	// Unpinned means that a resync may give the sealed images in pools later times, for example by reserving space.
+	Unpinned bool `json:"unpinned,omitempty"`
 	// Partial means that a resync is changing the images in place. It can be resumed, but they cannot be booted.
 	Partial bool `json:"partial,omitempty"`
 	// Until is the time of the commit in nanoseconds. Older releases use the modification time of the mark instead. It

@@ -169,6 +169,9 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		return errMergePaused
 	}
 
+	if err := d.unpin(); err != nil {
+		return err
+	}
 	for i, f := range d.files {
 		if err := f.growTo(d.disks[i].Size); err != nil {
 			return fmt.Errorf("grow disk %s: %w", d.disks[i].Target, err)

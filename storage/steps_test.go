@@ -87,7 +87,7 @@ func TestFailedCallsOfAResync(t *testing.T) {
 	sweep(t, prepare,
 		step{
 			name: "resume", run: (*life).resume,
-			changes: "truncate vdb.raw, flush vdb.raw, rename guest/3, " + listed + "rename notes, flush guest/1, flush guest",
+			changes: "flush replica, truncate vdb.raw, flush vdb.raw, rename guest/3, " + listed + "rename notes, flush guest/1, flush guest",
 		},
 		step{
 			name: "stage", run: func(l *life) error { return l.KeepOlder(nil) },
