@@ -28,7 +28,8 @@ const noBoot = "none"
 
 // checkVersions sets touched and versions, and makes a Consistent replica Unclean if it has been altered.
 func (i *Info) checkVersions(mark note) {
-	i.touched, i.versions = i.note.Changed, map[string]imageVersion{}
+	changed := i.note.Changed || mark.Changed // i.note may be the base of the mark.
+	i.touched, i.versions = changed, map[string]imageVersion{}
 	var times stamp
 	oldest := int64(math.MaxInt64)
 	for _, path := range i.Files {
@@ -48,7 +49,7 @@ func (i *Info) checkVersions(mark note) {
 	}
 
 	if !mark.Versioned && !i.note.Sealed { // The flush record is older than the commit.
-		i.touched = i.note.Changed || times != i.note.Stamp
+		i.touched = changed || times != i.note.Stamp
 		if !i.Altered && times.isBefore(i.note.Stamp) {
 			i.setAltered("an image in a pool", oldest)
 		}

@@ -62,6 +62,8 @@ type Disks struct {
 	markBehind     bool       // see catchUpMark
 	hasData        bool       // a part of the initial copy is in the files
 	keepUnfinished bool       // see KeepUnfinished
+
+	doubts, resolved uint64 // how many have arisen, and how many of those were verified; see Doubt
 }
 
 // diskEpoch is what the guest has written in one epoch.

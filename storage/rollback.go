@@ -81,6 +81,9 @@ func (f *diskFile) lacksSamples(v *imageVersion) bool {
 	if now.Modified >= v.Modified {
 		return false
 	}
+	if !SameTime(v.Modified, now.Modified) {
+		f.wentBack.Store(true)
+	}
 	differs, err := v.Samples.differFrom(f)
 	return err == nil && f.version.CompareAndSwap(v, &now) && differs // A concurrent write voids the comparison.
 }
@@ -91,4 +94,31 @@ func (f *diskFile) checkRollback() error {
 		return fmt.Errorf("%s %w", f.Name(), errAltered)
 	}
 	return nil
+}
+
+// Doubt returns nil unless the time of an image has gone back, which a backup program causes as well as a restore that
+// the samples have missed. Call resolve when a verification that began after this call has compared everything. Until
+// then, the next resync compares checksums.
+func (d *Disks) Doubt() (resolve func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.inDoubt() {
+		return nil
+	}
+	doubts := d.doubts
+	return func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.resolved = doubts
+	}
+}
+
+// inDoubt takes over the doubts about the files, and reports whether any is unresolved. The caller holds d.mu.
+func (d *Disks) inDoubt() bool {
+	for _, f := range d.allFiles() {
+		if f.wentBack.Swap(false) {
+			d.doubts++
+		}
+	}
+	return d.doubts > d.resolved
 }

@@ -298,3 +298,56 @@ func TestRollbackOfAnUnmountedPoolIsNoticed(t *testing.T) {
 		})
 	}
 }
+
+// The only sample is of a write that came after the restored data, so it still matches.
+func TestRestoreWhileTheGuestWritesRaisesADoubt(t *testing.T) {
+	l, old := newLifeWithBackup(t)
+	check.Must(t, os.WriteFile(old.path, old.data, 0o600))
+	check.Must(t, errors.Join(l.write(3, data(0, 0, 'c', 512)), l.commit(3)))
+	check.Must(t, errors.Join(os.Chtimes(old.path, time.Time{}, old.modified), l.Check()))
+	if l.Doubt() == nil {
+		t.Error("got no doubt")
+	}
+	check.Must(t, errors.Join(l.fill(4, 'd'), l.commit(4), l.crash()))
+	l.wantState(Consistent)
+	l.wantBitmapResync(t, false)
+}
+
+func TestDoubtLastsUntilALaterVerification(t *testing.T) {
+	for disk := range 2 {
+		for verifications := range 3 {
+			l := newLife(t, (*life).protect)
+			if disk == 1 {
+				check.Must(t, errors.Join(l.Discard(), l.adopt(CreateDisks(l.dir, "a", l.layout)), l.describe(), l.fill(1, 'a'), l.commit(1)))
+			}
+			check.Must(t, errors.Join(shiftTime(l.Path(disk), -time.Hour), l.Check()))
+			if verifications > 0 {
+				resolve := l.Doubt()
+				check.Must(t, errors.Join(shiftTime(l.Path(disk), -time.Hour), l.Check(), l.writeMark(l.noted)))
+				resolve()
+			}
+			if verifications > 1 {
+				l.Doubt()()
+			}
+			check.Must(t, l.Close())
+			l.wantBitmapResync(t, verifications > 1)
+		}
+	}
+}
+
+func TestWholeSecondsRaiseNoDoubt(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	check.Must(t, os.Chtimes(l.Path(0), time.Time{}, backUp(t, l.Path(0)).modified.Truncate(time.Second)))
+	if err := l.Check(); err != nil || l.Doubt() != nil {
+		t.Errorf("got the error %v or a doubt, want neither", err)
+	}
+}
+
+func TestDoubtAlsoAppliesToTheBaseOfAResync(t *testing.T) {
+	l := newLife(t, (*life).begin)
+	check.Must(t, errors.Join(shiftTime(l.Path(1), -time.Hour), l.Check()))
+	check.Must(t, l.Close())
+	if !l.wantState(Consistent).touched {
+		t.Error("got a bitmap resync, want checksums")
+	}
+}

@@ -3,9 +3,11 @@ package diskmirror
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -37,5 +39,44 @@ func TestVerificationDoesNotStartWhileAnImageIsStalled(t *testing.T) {
 		if len(qemu.commands) > 0 {
 			t.Errorf("got the commands %v, want none", qemu.commands)
 		}
+	})
+}
+
+func TestAutomaticVerificationsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, ended := &node.Node{Cluster: emptyCluster{}}, make(chan struct{})
+		n.Host = func(core.Node) hosts.Host {
+			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
+				<-ended
+				return nil, nil
+			}}
+		}
+		lifetime, stop := context.WithCancel(t.Context())
+		stop() // A run then goes straight to its last request.
+		starts := func(phase core.Phase, automatic bool) bool {
+			p := &core.Protection{}
+			p.UUID, p.Phase = "u", phase
+			v := &Verifier{
+				lifetime: lifetime, node: n, log: slog.New(slog.DiscardHandler),
+				synced:  func() *Mirror { return &Mirror{ctx: lifetime, exporting: new(sync.Mutex)} },
+				current: func() (*core.Protection, <-chan struct{}) { return p, nil },
+			}
+			_, err := v.Verify(t.Context(), apiv1.VerifyRequest{Automatic: automatic})
+			return err == nil
+		}
+		want := func(ok bool, what string) {
+			if !ok {
+				t.Errorf("want %s", what)
+			}
+		}
+		want(!starts(core.Protected, true), "none while they are turned off")
+		n.VerifyInterval = time.Hour
+		want(!starts(core.Solo, true), "none without a replica")
+		want(starts(core.Protected, true), "the first one to start")
+		want(!starts(core.Protected, true), "the second one to be refused")
+		want(starts(core.Protected, false), "an operator's to start")
+		close(ended)
+		synctest.Wait()
+		want(starts(core.Protected, true), "the next one to start")
 	})
 }

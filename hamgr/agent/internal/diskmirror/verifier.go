@@ -72,8 +72,28 @@ func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
 		return running, nil
 	case q.Stop:
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "no verification of %s is running", v.domain)
+	case q.Automatic:
+		return v.startInTurn()
 	}
 	return v.start(q.MiBPerSecond << 20)
+}
+
+// startInTurn starts an automatic run, for one guest of the host at a time.
+func (v *Verifier) startInTurn() (*verifyJob, error) {
+	if v.node.Rates().VerifyInterval <= 0 || !v.node.Verifying.TryLock() {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "",
+			"%s is verifying another guest, or its verify_interval is 0", v.node.Name)
+	}
+	run, err := v.start(0)
+	if err != nil {
+		v.node.Verifying.Unlock()
+		return nil, err
+	}
+	go func() {
+		<-run.Done() // Each step of a run has a time limit, and the run ends with v.lifetime.
+		v.node.Verifying.Unlock()
+	}()
+	return run, nil
 }
 
 // start starts a run, or returns the one that a concurrent request has started.
@@ -113,14 +133,12 @@ func (v *Verifier) Run(ctx context.Context) {
 	for wait.Sleep(ctx, min(verifyCheckEvery, cmp.Or(v.node.Rates().VerifyInterval, verifyCheckEvery))) == nil {
 		state := v.node.Cluster.State()
 		p := state.Protections[v.domain]
-		due := p.VerificationDue(v.node.Rates().VerifyInterval, time.Now()) && state.Knows(core.Verified)
-		if !due || !v.node.Verifying.TryLock() {
+		if !p.VerificationDue(v.node.Rates().VerifyInterval, time.Now()) || !state.Knows(core.Verified) {
 			continue
 		}
-		if run, err := v.find(apiv1.VerifyRequest{}); err == nil {
-			<-run.Done() // Each step of a run has a time limit, and the run ends with ctx.
+		if run, err := v.find(apiv1.VerifyRequest{Automatic: true}); err == nil {
+			<-run.Done()
 		}
-		v.node.Verifying.Unlock()
 	}
 	v.runs.Close()
 }

@@ -14,7 +14,7 @@ import (
 // Checksums returns checksums of this host's replica of a guest, read from the device, for the guest's host to compare.
 // The error has the code CodeConflict while the replica is not ready for that yet.
 func (h *Host) Checksums(ctx context.Context, name string, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
-	key := fmt.Sprintf("%s/%d", name, q.Generation)
+	key := viewKey(name, q.Generation)
 	job := h.views.WithKey(key)
 	switch {
 	case q.End && job != nil:
@@ -39,6 +39,8 @@ func (h *Host) Checksums(ctx context.Context, name string, q apiv1.ChecksumReque
 	job.Renew()
 	return job.State().Checksums(ctx, q)
 }
+
+func viewKey(name string, generation uint64) string { return fmt.Sprintf("%s/%d", name, generation) }
 
 var errRepairLost = errors.New("a block still differed from the guest's disk after it was written again")
 
