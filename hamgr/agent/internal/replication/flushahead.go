@@ -98,7 +98,18 @@ func flushAhead(ctx context.Context, flush func(context.Context) (time.Duration,
 // than the delay limit. A guest whose host is going away does not wait. After flushAheadTimeout, a session in restart
 // mode starts anyway, because it pauses the guest only once, and a replica is the way off a disk that is dying.
 func (l *link) awaitQuickDisks(cluster Cluster, stats *Stats) error {
-	defer stats.awaitFlush(false)
+	shown := make(chan struct{})
+	timer := time.AfterFunc(pacing.MaxDelay, func() {
+		stats.awaitFlush(true)
+		close(shown)
+	})
+	defer func() {
+		if !timer.Stop() {
+			<-shown
+			stats.awaitFlush(false)
+		}
+	}()
+
 	unhurried, stop := untilState(l.ctx, l.node, func(s core.State) bool { // A delayed guest would only freeze again.
 		self := s.Nodes[l.policy.Primary]
 		return self.Leaving || self.Failing || self.Reported
@@ -112,7 +123,6 @@ func (l *link) awaitQuickDisks(cluster Cluster, stats *Stats) error {
 		quick := err == nil && took < pacing.MaxDelay
 		if !quick && !reported && ctx.Err() == nil {
 			reported = true
-			stats.awaitFlush(true)
 			cluster.Report(l.command(core.Trouble, "its sync waits, because "+problem), nil)
 		}
 		return quick

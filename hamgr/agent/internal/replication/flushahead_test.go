@@ -117,6 +117,7 @@ func TestSessionWaitsWhileItWouldPauseTheGuest(t *testing.T) {
 		flush, recovers, waits time.Duration
 		reports                int
 	}{
+		"a quick disk":                   {time.Second / 2, time.Hour, time.Second, 0},
 		"each disk is just quick enough": {quick, time.Hour, 4 * quick, 0},
 		"a slow disk recovers":           {7 * time.Second, 30 * time.Second, 28*time.Second + slowDiskPause, 1},
 		"it stays slow":                  {7 * time.Second, time.Hour, flushAheadTimeout, 1},
@@ -137,7 +138,7 @@ func TestSessionWaitsWhileItWouldPauseTheGuest(t *testing.T) {
 				if err := l.awaitQuickDisks(reports, stats); err != nil || time.Since(began) != c.waits || len(reports.commands) != c.reports {
 					t.Errorf("got %v and %v after %v, want %d reports after %v", err, reports.commands, time.Since(began), c.reports, c.waits)
 				}
-				if <-shown != (c.reports > 0) || stats.Snapshot().AwaitsFlush {
+				if <-shown != (c.waits > pacing.MaxDelay) || stats.Snapshot().AwaitsFlush {
 					t.Error("the status must show a slow disk for as long as the session waits for it")
 				}
 			})
