@@ -32,6 +32,9 @@ type Resume struct {
 	Known []wire.Moment
 	// Dir is where the copy moves to.
 	Dir string
+	// Last means that only the final writes of a stopped guest follow. Checksums cannot be compared then, so the copy is
+	// resumed despite a doubt (see Disks.Doubt), and keeps it for the next resync.
+	Last bool
 }
 
 // Open opens an existing copy. If the copy does not suit the options, Open fails and leaves it where it is.
@@ -62,6 +65,9 @@ func (d *Disks) openIfSuitable(o OpenOptions) (err error) {
 			return err
 		}
 	} else {
+		if o.Resume.Last && info.note.Changed {
+			info.touched, d.doubts = false, 1
+		}
 		if d.since, err = info.resumePoint(o.Resume.Known); err != nil {
 			return err
 		}

@@ -351,3 +351,13 @@ func TestDoubtAlsoAppliesToTheBaseOfAResync(t *testing.T) {
 		t.Error("got a bitmap resync, want checksums")
 	}
 }
+
+func TestDoubtDoesNotCostTheLastWritesOfAStoppedGuest(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	check.Must(t, errors.Join(shiftTime(l.Path(0), -time.Hour), l.Check(), l.Seal(), l.Close()))
+	resume := &Resume{Known: []wire.Moment{Inspect(l.dir).Commit}, Dir: l.at("5"), Last: true}
+	check.Must(t, l.adopt(Open(l.dir, OpenOptions{Session: "b", Disks: l.layout, Resume: resume})))
+	check.Must(t, errors.Join(l.KeepOlder(func() {}), l.describe(), l.fill(1, 'b'), l.commit(1), l.Seal(), l.Close()))
+	l.wantState(Consistent)
+	l.wantBitmapResync(t, false)
+}

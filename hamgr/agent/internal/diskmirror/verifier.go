@@ -68,6 +68,8 @@ func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
 	case q.ID != "":
 		return nil, apiv1.Failure(apiv1.CodeConflict, "hamgr status shows the last result",
 			"the verification of %s on %s was interrupted", v.domain, v.node.Name)
+	case running != nil && q.Automatic: // That run may have passed the blocks that are in doubt.
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is being verified already", v.domain)
 	case running != nil:
 		return running, nil
 	case q.Stop:

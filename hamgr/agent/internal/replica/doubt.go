@@ -15,7 +15,7 @@ const (
 	doubtCheckEvery = time.Minute
 	// doubtPause is the wait after a complete verification, and doubtRetry after an incomplete one. Some backup
 	// programs raise a doubt about every image in each of their runs.
-	doubtPause, doubtRetry = 24 * time.Hour, 6 * time.Hour
+	doubtPause, doubtRetry = 20 * time.Hour, 6 * time.Hour
 	// doubtRequestTimeout limits one request to the primary.
 	doubtRequestTimeout = 20 * time.Second
 )

@@ -51,7 +51,7 @@ func (h *Host) reuseCopy(p *plan) (*storage.Disks, protocol.Resync, error) {
 		return c.Role != core.RoleReplica || !p.reuses(c)
 	})
 
-	resume := &storage.Resume{Known: hello.Known, Dir: dir}
+	resume := &storage.Resume{Known: hello.Known, Dir: dir, Last: hello.Last}
 	for _, c := range slices.Backward(copies) {
 		if len(hello.Known) == 0 || c.State == core.CopyFailed || c.State == core.CopyUnknown {
 			continue
