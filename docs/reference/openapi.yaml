@@ -6108,6 +6108,8 @@ components:
       type: object
     VerifyRequest:
       properties:
+        automatic:
+          type: boolean
         id:
           type: string
         mib_per_s:
