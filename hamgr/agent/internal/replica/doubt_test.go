@@ -62,7 +62,7 @@ func TestDoubtIsVerifiedOnceAndNeverLost(t *testing.T) {
 		}, []int{1, 362}},
 		"a new doubt meanwhile": {func(d *doubted) {
 			d.inFirstAttempt(true, func(*apiv1.Verification) error { d.setTimeBack(); return nil })
-		}, []int{1, 1442}},
+		}, []int{1, 1202}},
 		"another guest's turn": {func(d *doubted) {
 			d.host.doubting.Lock()
 			time.AfterFunc(busy, d.host.doubting.Unlock)
