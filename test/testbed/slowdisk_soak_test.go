@@ -92,11 +92,11 @@ func TestDrainOntoASlowDisk(t *testing.T) {
 					must(t, user.More(t.Context(), 10))
 					heal, began := c.slow(t, b, p.Backup, c.flush), time.Now()
 					limit := map[bool]string{true: "100s", false: "45s"}[c.succeeds]
-					text, err := b.Hamgr(t.Context(), p.Primary, "drain", "--yes", "--no-seed", "--timeout", limit)
+					text, _ := b.Hamgr(t.Context(), p.Primary, "drain", "--yes", "--no-seed", "--timeout", limit)
 					t.Logf("after %v: %s", time.Since(began).Round(time.Second), text)
 					named := strings.Contains(text, "flush") || strings.Contains(text, "stalled") || strings.Contains(text, "slow")
-					if moved := strings.Contains(text, p.Primary+" is drained"); err != nil && !named || c.succeeds && !moved {
-						t.Error("the drain must move the guest onto a disk that is merely slow, and name what it waits for")
+					if moved := strings.Contains(text, p.Primary+" is drained"); !moved && (c.succeeds || !named) {
+						t.Error("the drain must move the guest onto a disk that is merely slow, and otherwise end or name its obstacle")
 					}
 
 					must(t, user.More(t.Context(), 100)) // The next sync begins meanwhile.
