@@ -88,9 +88,10 @@ func (o *output) commitAfter(i, n int) time.Time {
 }
 
 // leaves says that a frame had to leave the host: it is for all, or for somebody who is
-// on the network.
+// on the network. The bridge keeps a frame for another card of the guest, such as its
+// answer to that card's ARP probe.
 func (c *checker) leaves(p packet) bool {
-	return p.broadcast || slices.ContainsFunc(c.packets, func(q packet) bool {
+	return p.broadcast || !slices.Contains(c.MACs, p.dst) && slices.ContainsFunc(c.packets, func(q packet) bool {
 		return q.Device == "" && q.src == p.dst && q.Host != p.Host
 	})
 }
