@@ -53,10 +53,11 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 		}
 		lifetime, stop := context.WithCancel(t.Context())
 		stop() // A run then goes straight to its last request.
+		var v *Verifier // of the latest guest
 		starts := func(phase core.Phase, automatic bool) bool {
 			p := &core.Protection{}
 			p.UUID, p.Phase = "u", phase
-			v := &Verifier{
+			v = &Verifier{
 				lifetime: lifetime, node: n, log: slog.New(slog.DiscardHandler),
 				synced:  func() *Mirror { return &Mirror{ctx: lifetime, exporting: new(sync.Mutex)} },
 				current: func() (*core.Protection, <-chan struct{}) { return p, nil },
@@ -75,6 +76,10 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 		want(starts(core.Protected, true), "the first one to start")
 		want(!starts(core.Protected, true), "the second one to be refused")
 		want(starts(core.Protected, false), "an operator's to start")
+		for _, automatic := range []bool{false, true} {
+			_, err := v.Verify(t.Context(), apiv1.VerifyRequest{Automatic: automatic})
+			want((err != nil) == automatic, "only an operator to join a run that is under way")
+		}
 		close(ended)
 		synctest.Wait()
 		want(starts(core.Protected, true), "the next one to start")
