@@ -34,7 +34,7 @@ func consentsToADrain(t *testing.T, open opener) {
 	})
 }
 
-func seesBrokenRules(t *testing.T, open opener) {
+func seesBrokenRules(_ *testing.T, open opener) {
 	c := newCluster(3)
 	c.protect("web1", "h1", "h2", func(p *core.Protection) { p.Prefer = "h1" })
 	x := open(c, desk, "#guest/web1")
