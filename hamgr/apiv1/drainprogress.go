@@ -110,6 +110,8 @@ func (p ProtectionStatus) AwaitedFlush() string {
 		return ""
 	case p.Phase == core.Syncing:
 		return "waiting for the disks on " + p.Primary + " to flush faster"
+	case !p.Moving: // The statistics can be older than the phase.
+		return ""
 	}
 	return "waiting for the disks on " + p.Backup + " to complete a flush"
 }

@@ -135,4 +135,7 @@ func TestDrainNamesTheFlushForWhichItWaits(t *testing.T) {
 	if got := p.remaining("h1"); !strings.Contains(got, "disks on h2 to complete a flush") {
 		t.Errorf("got %q, want the host that flushes", got)
 	}
+	if p.Backup, p.Moving = "", false; p.AwaitedFlush() != "" {
+		t.Errorf("got %q after the end of the move", p.AwaitedFlush())
+	}
 }
