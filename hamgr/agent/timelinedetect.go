@@ -5,14 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"slices"
 	"time"
+
+	"github.com/vishvananda/netlink"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
 // detect records guests that somebody has started with virsh while the cluster was out of reach. They are in the same
@@ -118,9 +120,9 @@ func (t *timelines) runsUnbuffered(ctx context.Context, name, uuid string) (bool
 		return false, nil
 	}
 	// A guest that has just ended, for example after a move, has taken its taps and their buffers with it.
-	devices, err := net.Interfaces()
+	devices, err := rtnl.LinkList()
 	if err != nil {
 		return false, fmt.Errorf("list the network devices: %w", err)
 	}
-	return slices.ContainsFunc(devices, func(d net.Interface) bool { return slices.Contains(taps, d.Name) }), nil
+	return slices.ContainsFunc(devices, func(d netlink.Link) bool { return slices.Contains(taps, d.Attrs().Name) }), nil
 }
