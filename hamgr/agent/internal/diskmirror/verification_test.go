@@ -52,7 +52,7 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 			}}
 		}
 		lifetime, stop := context.WithCancel(t.Context())
-		stop() // A run then goes straight to its last request.
+		stop()          // A run then goes straight to its last request.
 		var v *Verifier // of the latest guest
 		starts := func(phase core.Phase, automatic bool) bool {
 			p := &core.Protection{}
