@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/internal/availability"
 )
@@ -68,7 +69,7 @@ func slowDevice(t *testing.T, b *Bed, host string, flush time.Duration) (heal fu
 	}()
 	return func() {
 		cancel()
-		must(t, <-ended)
+		must(t, check.Receive(t, ended, "the end of the stalls"))
 	}
 }
 

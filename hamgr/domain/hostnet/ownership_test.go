@@ -72,7 +72,7 @@ func TestPeerKeepsAnAddressThatItTookWhileThePortWasBlocked(t *testing.T) {
 	left := bridge.Socket(t, "switch", true)
 	err = AnnounceAddresses(t.Context(), guestNIC, []apiv1.SourceAddress{container(1, 0), container(2, 0)})
 	close(stop)
-	<-stopped
+	check.Receive(t, stopped, "the end of the peer's frames")
 	got := drain(left)
 	if err != nil || !bytes.Contains(got, frameFrom(container(1, 0))) || bytes.Contains(got, frameFrom(container(2, 0))) {
 		t.Errorf("got the frames %x (%v), want the first address announced, and not the second", got, err)

@@ -47,7 +47,10 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 		n, ended := &node.Node{Cluster: emptyCluster{}}, make(chan struct{})
 		n.Host = func(core.Node) hosts.Host {
 			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
-				<-ended
+				select {
+				case <-ended:
+				case <-t.Context().Done():
+				}
 				return nil, nil
 			}}
 		}

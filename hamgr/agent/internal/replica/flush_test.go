@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
@@ -71,7 +72,7 @@ func TestReplicaIsFlushedOnRequest(t *testing.T) {
 		if took, err := flush(1); took != 7*time.Second || err != nil {
 			t.Errorf("got %v and %v, want the duration of the flush that was under way", took, err)
 		}
-		<-r.flushes.requested
+		check.Receive(t, r.flushes.requested, "the request for a flush")
 		go r.flushDisks()
 		began := time.Now()
 		if took, err := flush(1); took != 0 || err != nil || time.Since(began) != 0 || r.disks.Unflushed() != 0 {

@@ -138,7 +138,7 @@ func TestSessionWaitsWhileItWouldPauseTheGuest(t *testing.T) {
 				if err := l.awaitQuickDisks(reports, stats); err != nil || time.Since(began) != c.waits || len(reports.commands) != c.reports {
 					t.Errorf("got %v and %v after %v, want %d reports after %v", err, reports.commands, time.Since(began), c.reports, c.waits)
 				}
-				if <-shown != (c.waits > pacing.MaxDelay) || stats.Snapshot().AwaitsFlush {
+				if check.Receive(t, shown, "the status") != (c.waits > pacing.MaxDelay) || stats.Snapshot().AwaitsFlush {
 					t.Error("the status must show a slow disk for as long as the session waits for it")
 				}
 			})
