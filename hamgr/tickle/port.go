@@ -33,11 +33,15 @@ type Port struct {
 	tap    *net.Interface
 	bridge string
 
-	// sender and taken exist only while connections are being tickled.
-	sender *claims.Port
-	taken  map[netip.Addr]bool // whether a peer has an address; it has no entry before the peers were asked
-	busy   bool                // the sender was used since the last Read
-	sent   bool                // the sockets may capture tickle ACKs
+	sender *sender // exists only while connections are being tickled
+	busy   bool    // the sender was used since the last Read
+	sent   bool    // the sockets may capture tickle ACKs
+}
+
+// sender sends frames in the guest's name.
+type sender struct {
+	*claims.Port
+	taken map[netip.Addr]bool // whether a peer has an address; it has no entry before the peers were asked
 }
 
 // Open starts watching a tap. Tickle ACKs enter at that tap, as if the guest had sent them. If bridge is empty, none
@@ -152,15 +156,15 @@ func (p *Port) TickleUnlessTaken(c apiv1.Connection) error {
 		return err
 	}
 	for _, claim := range p.sender.Read() {
-		if _, asked := p.taken[claim.IP]; asked && claim.VLAN == 0 {
-			p.taken[claim.IP] = !claim.ByGuest
+		if _, asked := p.sender.taken[claim.IP]; asked && claim.VLAN == 0 {
+			p.sender.taken[claim.IP] = !claim.ByGuest
 		}
 	}
 
 	address := c.Guest.Addr()
-	switch taken, asked := p.taken[address]; {
+	switch taken, asked := p.sender.taken[address]; {
 	case !asked:
-		p.taken[address] = false
+		p.sender.taken[address] = false
 		return p.sender.AskPeers(claims.Address{IP: address})
 	case taken:
 		return nil
@@ -168,11 +172,14 @@ func (p *Port) TickleUnlessTaken(c apiv1.Connection) error {
 	return p.Tickle(c)
 }
 
-func (p *Port) openSender(card string) (err error) {
+func (p *Port) openSender(card string) error {
 	p.busy = true
-	if p.sender == nil {
-		p.taken = map[netip.Addr]bool{}
-		p.sender, err = claims.Open(p.tap.Name, card)
+	if p.sender != nil {
+		return nil
+	}
+	port, err := claims.Open(p.tap.Name, card)
+	if err == nil {
+		p.sender = &sender{Port: port, taken: map[netip.Addr]bool{}}
 	}
 	return err
 }
@@ -181,7 +188,7 @@ func (p *Port) closeSender() {
 	if p.sender != nil {
 		p.sender.Close()
 	}
-	p.sender, p.taken = nil, nil
+	p.sender = nil
 }
 
 // Close closes the port's sockets.
