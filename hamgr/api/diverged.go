@@ -17,6 +17,9 @@ func (s *Server) keepCopy(r *http.Request, p core.Protection, q apiv1.KeepReques
 	list := "run hamgr disks " + shell.Arg(p.Domain) + " to list its copies"
 	// In this command, the field Backup names the chosen host, which may also be the primary.
 	choice := core.Command{Kind: core.CopyChosen, Domain: p.Domain, Generation: p.Generation, Backup: q.Host}
+	nodes := s.Cluster.State().Nodes
+	others := slices.DeleteFunc(slices.Clone(p.Diverged), func(host string) bool { return nodes[host].Name == "" })
+	choose := "choose " + strings.Join(append([]string{p.Primary}, others...), " or ")
 	switch {
 	case len(p.Diverged) == 0 && q.Host == p.Primary:
 		return p, nil
@@ -26,8 +29,10 @@ func (s *Server) keepCopy(r *http.Request, p core.Protection, q apiv1.KeepReques
 	case q.Host == p.Primary:
 		return s.ordered(r, choice)
 	case !slices.Contains(p.Diverged, q.Host):
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "choose "+p.Primary+" or "+strings.Join(p.Diverged, " or "),
-			"%s has no diverged copy on %q", p.Domain, q.Host)
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, choose, "%s has no diverged copy on %q", p.Domain, q.Host)
+	case !slices.Contains(others, q.Host):
+		return nil, apiv1.Failure(apiv1.CodeConflict, choose,
+			"cannot use the copy of %s on %s: the host has been removed", p.Domain, q.Host)
 	}
 	if err := s.canRunOwnCopy(r.Context(), p, q.Host); err != nil { // Check this before the other copy is stopped.
 		return nil, err

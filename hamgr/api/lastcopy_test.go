@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"errors"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -49,6 +51,17 @@ func TestKeepCopy(t *testing.T) {
 	}
 	if p, err := keep("h2"); err != nil || p.Chosen != "" || len(p.Diverged) > 0 {
 		t.Errorf("got chosen %q, diverged %v and %v, want the divergence to be over", p.Chosen, p.Diverged, err)
+	}
+}
+
+func TestCopyOnARemovedHostIsNotOffered(t *testing.T) {
+	w := worldAfter(t, divergedOnH4)
+	w.must(t, core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: "h4"}})
+	for host, want := range map[string]string{"h3": "no diverged copy", "h4": "has been removed"} {
+		_, err := w.client("h1").KeepCopy(t.Context(), "web1", host)
+		if failure, ok := errors.AsType[*apiv1.Error](err); !ok || failure.Advice != "choose h2" || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %#v, want %q and the advice to choose h2", host, err, want)
+		}
 	}
 }
 

@@ -44,7 +44,7 @@ func Open(tap, card string) (*Port, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for ARP and neighbour discovery at %s: %w", tap, err)
 	}
-	p.control(func(fd int) { // Without these options, claims are lost or appear untagged. Nobody then answers for them.
+	p.control(func(fd int) { // Without these options, claims are lost or appear untagged, and get no answer.
 		_ = unix.SetsockoptInt(fd, unix.SOL_PACKET, unix.PACKET_AUXDATA, 1)
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, receiveBuffer)
 	})
