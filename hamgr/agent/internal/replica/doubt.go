@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -20,9 +21,43 @@ const (
 	doubtRequestTimeout = 20 * time.Second
 )
 
+var errInDoubt = errors.New("it has to be verified first, because another program has set the time of an image back; " +
+	"that verification starts by itself")
+
+// noteDoubt lets others learn of a doubt without the lock of the disks, which may stall.
+func (r *replica) noteDoubt() { r.doubted.Store(r.disks.Doubt() != nil) }
+
+// checkDoubt keeps a planned move from replacing the guest's good disks with a replica that may have been restored.
+func (r *replica) checkDoubt() error {
+	if !r.doubted.Load() || r.node.Rates().VerifyInterval <= 0 {
+		return nil
+	}
+	wait.Notify(r.moveWaits)
+	return errInDoubt
+}
+
+// withDoubt adds a warning to the description of a takeover that could not wait for the verification.
+func (r *replica) withDoubt(from string) string {
+	if !r.doubted.Load() {
+		return from
+	}
+	return from + "; check its file systems, because another program has set the time of an image back, " +
+		"and may have restored it from a backup"
+}
+
+// awaitNextCheck sleeps until the pause is over or a move waits. It returns false when the stream has ended.
+func (r *replica) awaitNextCheck(pause time.Duration) bool {
+	select {
+	case <-time.After(pause):
+	case <-r.moveWaits:
+	case <-r.stream.Done():
+	}
+	return r.stream.Err() == nil
+}
+
 // resolveDoubts requests verifications while the stream lasts. A doubt remains until one of them is complete.
 func (r *replica) resolveDoubts() {
-	for pause := doubtCheckEvery; wait.Sleep(r.stream, pause) == nil; {
+	for pause := doubtCheckEvery; r.awaitNextCheck(pause); {
 		pause = doubtCheckEvery
 		resolve, interval := r.disks.Doubt(), r.node.Rates().VerifyInterval
 		// A verification that is under way may have passed the restored blocks already.

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,6 +64,10 @@ func TestDoubtIsVerifiedOnceAndNeverLost(t *testing.T) {
 		"a new doubt meanwhile": {func(d *doubted) {
 			d.inFirstAttempt(true, func(*apiv1.Verification) error { d.setTimeBack(); return nil })
 		}, []int{1, 1202}},
+		"a move does not wait for the pause": {func(d *doubted) {
+			d.inFirstAttempt(true, func(*apiv1.Verification) error { d.setTimeBack(); return nil })
+			time.AfterFunc(time.Hour, func() { d.noteDoubt(); _ = d.checkDoubt() })
+		}, []int{1, 60}},
 		"another guest's turn": {func(d *doubted) {
 			d.host.doubting.Lock()
 			time.AfterFunc(busy, d.host.doubting.Unlock)
@@ -102,6 +107,37 @@ func TestDoubtIsVerifiedOnceAndNeverLost(t *testing.T) {
 					t.Errorf("got requests in the minutes %v and a remaining doubt: %t, want %v", d.requests, remains, c.want)
 				}
 			})
+		})
+	}
+}
+
+func TestMoveWaitsForTheVerificationOfADoubt(t *testing.T) {
+	for interval, want := range map[time.Duration]error{time.Hour: errInDoubt, 0: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			config := node.Config{
+				Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), VerifyInterval: interval,
+			}
+			h := New(node.New(config, &managers{}), nil)
+			d := &doubted{t: t, replica: session(t, h, 1, "a")}
+			defer d.disks.Close()
+			enlist(d.replica)
+			go d.flushDisks()
+			defer synctest.Wait()
+			defer d.disconnect()
+
+			d.setTimeBack()
+			if _, err := h.FlushReplica(t.Context(), "g1", 1); !errors.Is(err, want) {
+				t.Errorf("got %v with the interval %v, want %v", err, interval, want)
+			}
+			if got := d.withDoubt("booted"); !strings.HasPrefix(got, "booted; check its file systems") {
+				t.Errorf("got %q, want a warning for a takeover that does not wait", got)
+			}
+
+			d.disks.Doubt()()
+			time.Sleep(2 * checkEvery)
+			if err := d.checkDoubt(); err != nil || d.withDoubt("booted") != "booted" {
+				t.Errorf("got %v and %q after the verification, want no doubt", err, d.withDoubt("booted"))
+			}
 		})
 	}
 }

@@ -49,7 +49,8 @@ func (f *flushes) record(took time.Duration) {
 }
 
 // FlushReplica waits for the next flush of a guest's replica to end, and returns how long it took. That may be one
-// which has already begun: if it is quick, it has missed only a moment's writes.
+// which has already begun: if it is quick, it has missed only a moment's writes. It fails if the replica has to be
+// verified before a planned move.
 func (h *Host) FlushReplica(ctx context.Context, name string, generation uint64) (time.Duration, error) {
 	r, err := h.borrow(name, generation)
 	if err != nil {
@@ -67,7 +68,7 @@ func (h *Host) FlushReplica(ctx context.Context, name string, generation uint64)
 	select {
 	case <-ended:
 		took, _ := r.flushes.last()
-		return took, nil
+		return took, r.checkDoubt()
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
@@ -91,6 +92,7 @@ func (r *replica) flushDisks() {
 			if r.disks.Check() == nil && needed && r.flushOnce() {
 				due = time.Now().Add(flushEvery)
 			}
+			r.noteDoubt()
 		}
 	}
 }
@@ -99,6 +101,7 @@ func (r *replica) flushDisks() {
 func (r *replica) flushOnce() bool {
 	began := time.Now()
 	done, err := r.disks.Flush()
+	r.noteDoubt()
 	r.flushes.record(time.Since(began))
 	if err != nil && !errors.Is(err, storage.ErrBroken) {
 		r.log.Warn("failed to record a flush; after a power cut the replica would count as older than it is",
