@@ -95,10 +95,14 @@ func (v imageVersion) withStat(stat unix.Stat_t) imageVersion {
 }
 
 // SameTime reports whether a file still has a recorded modification time, both in nanoseconds. Programs that copy a
-// file, or that restore its times after reading it, may keep only microseconds or whole seconds.
+// file, or that restore its times after reading it, may drop any of the digits below a second.
 func SameTime(recorded, now int64) bool {
-	cut := func(unit time.Duration) int64 { return recorded - recorded%int64(unit) }
-	return now == recorded || now == cut(time.Microsecond) || now == cut(time.Second)
+	for unit := int64(1); unit <= int64(time.Second); unit *= 10 {
+		if now == recorded-recorded%unit {
+			return true
+		}
+	}
+	return false
 }
 
 // isAbsent reports whether an error means that a file has no such extended attribute.

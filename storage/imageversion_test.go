@@ -109,7 +109,10 @@ func TestSamplesOutlastAdjacentWritesAndZeroes(t *testing.T) {
 }
 
 func TestSameTime(t *testing.T) {
-	for now, want := range map[int64]bool{7123456789: true, 7123456000: true, 7e9: true, 7123456788: false, 6e9: false, 8e9: false} {
+	for now, want := range map[int64]bool{
+		7123456789: true, 7123456700: true, 7123456000: true, 7123e6: true, 7e9: true,
+		7123456788: false, 0: false, 6e9: false, 8e9: false,
+	} {
 		if got := SameTime(7123456789, now); got != want {
 			t.Errorf("%d: got %t, want %t", now, got, want)
 		}
