@@ -95,8 +95,9 @@ func flushAhead(ctx context.Context, flush func(context.Context) (time.Duration,
 }
 
 // awaitQuickDisks delays a session while the guest's own disks are so slow that QEMU would pause the guest for longer
-// than the delay limit. A guest whose host is going away does not wait. After flushAheadTimeout, a session in restart
-// mode starts anyway, because it pauses the guest only once, and a replica is the way off a disk that is dying.
+// than the delay limit. A guest whose host is going away, or has a failed part that it needs, does not wait. After
+// flushAheadTimeout, a session in restart mode starts anyway, because it pauses the guest only once, and a replica is the
+// way off a disk that is dying.
 func (l *link) awaitQuickDisks(cluster Cluster, stats *Stats) error {
 	shown := make(chan struct{})
 	timer := time.AfterFunc(pacing.MaxDelay, func() {
@@ -112,7 +113,8 @@ func (l *link) awaitQuickDisks(cluster Cluster, stats *Stats) error {
 
 	unhurried, stop := untilState(l.ctx, l.node, func(s core.State) bool { // A delayed guest would only freeze again.
 		self := s.Nodes[l.policy.Primary]
-		return self.Leaving || self.Failing || self.Reported
+		_, failed := s.FailedPart(l.policy, l.policy.Primary)
+		return self.Leaving || self.Failing || self.Reported || failed
 	})
 	defer stop()
 	ctx, cancel := context.WithTimeout(unhurried, flushAheadTimeout)

@@ -160,6 +160,19 @@ func TestCheckpointsStartOnASlowDiskOnlyIfTheGuestMustLeave(t *testing.T) {
 	}
 }
 
+func TestGuestThatIsCutOffDoesNotWaitForItsSlowDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, began := newFixture(t, core.Buffer).link, time.Now()
+		cut := core.PartRecord{Part: core.Part{Kind: core.NetworkPart, Health: core.HealthFailed, Guests: []string{"g1"}}}
+		l.node.Cluster = leavingAt{at: began.Add(time.Hour), parts: map[string][]core.PartRecord{"h1": {cut}}}
+		withDisks(t, l, 7*time.Second)
+		if err := l.awaitQuickDisks(&reportLog{}, NewStats()); err != nil || time.Since(began) != 0 {
+			t.Errorf("got %v after %v, want the sync to start at once", err, time.Since(began))
+		}
+		time.Sleep(time.Minute) // The abandoned flush ends.
+	})
+}
+
 func TestAttemptsOnAStalledDiskShareOneFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFixture(t, core.Buffer).link
