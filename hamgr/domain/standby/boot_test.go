@@ -55,6 +55,16 @@ func testDriver(t *testing.T) *virt.Host {
 	return h
 }
 
+func TestBootLeavesAnotherGuestWithItsNameAlone(t *testing.T) {
+	h := testDriver(t)
+	own := uefiGuest(filepath.Join(t.TempDir(), "VARS.fd"), "/images/own.raw")
+	must(t, h.Define(t.Context(), own))
+	spec := Spec{XML: strings.Replace(own, "fa634761", "00000000", 1), Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}}
+	if _, err := Boot(t.Context(), h, spec); !errors.Is(err, ErrNotDefined) || !errors.Is(err, virt.ErrBusy) {
+		t.Errorf("got %v, want a busy name before anything is defined", err)
+	}
+}
+
 func uefiGuest(nvram, disk string) string {
 	return fmt.Sprintf(`<domain type="test"><name>g1</name><uuid>fa634761-98f6-40c2-bc7a-8ceeb54e746e</uuid>
 <memory>65536</memory><os><type arch="x86_64">hvm</type><loader readonly="yes" type="pflash">/CODE.fd</loader>
