@@ -36,7 +36,7 @@ func Apply(s *State, index uint64, c Command) error {
 		}
 		event.Index, event.Time, event.Kind, event.Cause, event.HostDown = index, c.Time, c.Kind, c.Cause, c.HostDown
 		event.Trigger = c.Trigger
-		next.Events = appended(s.Events, event)
+		next.Events, next.Earlier = appended(s.Events, event), s.earlierAfter(c)
 		if c.Keep {
 			next.keep(c, event)
 		}

@@ -35,6 +35,7 @@ const (
 	FeatureUnbuffered      Feature = 11 // Protection.unbuffered
 	FeaturePausedMoves     Feature = 12 // Command.paused
 	FeatureKeptCopies      Feature = 12 // Command.keeps_copy
+	FeatureEarlierEvents   Feature = 12 // Command.keep_earlier
 )
 
 // Supports reports whether the node's daemon has a feature.

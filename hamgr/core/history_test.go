@@ -1,6 +1,8 @@
 package core
 
 import (
+	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -94,5 +96,78 @@ func TestEventsAfter(t *testing.T) {
 		if list, all := s.EventsAfter(index); len(list) != want.n || all != want.all {
 			t.Errorf("after %d: %d events, all: %t; want %+v", index, len(list), all, want)
 		}
+	}
+}
+
+// crowd adds guests until the cluster has that many.
+func (c *busyCluster) crowd(guests int) {
+	for i := len(c.Protections); i < guests; i++ {
+		c.protect(Order{Domain: fmt.Sprint("g", i), Mode: Buffer})
+	}
+}
+
+func TestLargeClusterKeepsAllEventsOfAHostFailure(t *testing.T) {
+	c := newBusyCluster(t, NewRunID("run"))
+	c.crowd(100)
+	before := c.Index
+	for range 140 {
+		c.failOver(false)
+	}
+	events, all := c.EventsAfter(before)
+	if len(events) != 560 || !all || events[0].Index != before+1 {
+		t.Fatalf("got %d events (all: %t), want all 560", len(events), all)
+	}
+
+	snapshot, copied := c.State, c.Clone()
+	for range 300 {
+		c.failOver(false)
+	}
+	if !reflect.DeepEqual(snapshot.Earlier, copied.Earlier) {
+		t.Error("Apply has modified the events of an earlier state")
+	}
+	events, all = c.EventsAfter(before)
+	if n := len(events); n < 800 || n > 800+eventsPerBlock || all {
+		t.Errorf("got %d events (all: %t), want the last 800 and at most one more block", n, all)
+	}
+	for i, e := range events {
+		if want := c.Index - uint64(len(events)-1-i); e.Index != want {
+			t.Fatalf("got the index %d at position %d, want %d", e.Index, i, want)
+		}
+	}
+	if got := c.EventsSince(); !got.Equal(events[0].Time) {
+		t.Errorf("got routine events since %v, want %v", got, events[0].Time)
+	}
+	history := c.History()
+	older := len(history) - len(events)
+	if older == 0 || !slices.Equal(history[older:], events) || history[older-1].Index >= events[0].Index {
+		t.Errorf("got %d events in the history, want older failures and then each of the %d once", len(history), len(events))
+	}
+	if got := testing.AllocsPerRun(1, func() { c.EventsAfter(c.Index - 10) }); got > 0 {
+		t.Errorf("reading the latest events took %v allocations, want none", got)
+	}
+}
+
+func TestNumberOfEarlierEventsGrowsWithTheCluster(t *testing.T) {
+	for guests, want := range map[int]int{0: 0, 32: 0, 33: 8, 5000: maxEvents - eventsKept} {
+		s := State{Protections: map[string]Protection{}}
+		for i := range guests {
+			s.Protections[fmt.Sprint(i)] = Protection{}
+		}
+		if got := s.WithHistory(Command{KeepEarlier: 1 << 30}).KeepEarlier; got != want {
+			t.Errorf("%d guests: got %d, want %d", guests, got, want)
+		}
+	}
+}
+
+func TestDowngradedNodeEndsTheEarlierEvents(t *testing.T) {
+	c := newBusyCluster(t, NewRunID("run"))
+	c.crowd(140)
+	if len(c.Earlier) == 0 {
+		t.Fatal("the cluster has no earlier events")
+	}
+	c.propose(Command{Kind: RegisterNode, Node: &Node{Name: "h3", ID: "h3", Addr: "h3", RunID: "run/11"}})
+	c.failOver(false)
+	if c.Earlier != nil {
+		t.Errorf("got %d blocks of events that the older node lacks", len(c.Earlier))
 	}
 }

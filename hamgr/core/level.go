@@ -16,6 +16,7 @@ import (
 // only if all nodes understand it (State.Understood). How a command is applied never depends on levels.
 var Since = map[string]int{
 	"Command.paused": 12, "Protection.former_paused": 12, "Command.keeps_copy": 12, "Protection.unfinished": 12,
+	"Command.keep_earlier": 12,
 
 	"Protection.unbuffered": 11, "Options.unbuffered": 11, "Request.unbuffered": 11,
 	"Protection.bypass": 11, "Bypass.revoked": 11, "Bypass.closing": 11, "Command.closes": 11,

@@ -92,6 +92,8 @@ type Command struct {
 	Once bool `json:"once,omitempty"`
 
 	Keep bool `json:"keep,omitempty"` // keep the event in the long-term history; see history.go
+	// KeepEarlier is the number of events that State.Earlier should keep.
+	KeepEarlier int `json:"keep_earlier,omitempty"`
 
 	Home string `json:"home,omitempty"` // Move, MoveTo, Seed: the new Order.Home; empty leaves it unchanged
 

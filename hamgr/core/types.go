@@ -268,6 +268,9 @@ type State struct {
 	Protections map[string]Protection `json:"protections"`
 	Events      []Event               `json:"events"` // the newest eventsKept
 
+	// Earlier has the events that precede Events in a large cluster, oldest first; see history.go.
+	Earlier [][]Event `json:"earlier_events,omitempty"`
+
 	// Failures and Moves keep the events of failovers longer than Events does, see history.go.
 	Failures []Event `json:"failures,omitempty"`
 	Moves    []Event `json:"moves,omitempty"`
@@ -411,6 +414,10 @@ func (s State) Clone() State {
 	}
 	s.Events, s.Reports = slices.Clone(s.Events), slices.Clone(s.Reports)
 	s.Failures, s.Moves = slices.Clone(s.Failures), slices.Clone(s.Moves)
+	s.Earlier = slices.Clone(s.Earlier)
+	for i, block := range s.Earlier {
+		s.Earlier[i] = slices.Clone(block)
+	}
 	return s
 }
 

@@ -67,7 +67,7 @@ func (a *app) noteDiscardedEvents(ctx context.Context, since time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, command.LookupTimeout)
 	defer cancel()
 	if s, err := a.Client().Status(ctx); err == nil && s.EventsSince.After(since) {
-		fmt.Fprintf(a.ErrOut, "Routine events before %s were discarded; failovers are kept longer. "+
+		fmt.Fprintf(a.ErrOut, "Routine events before %s may have been discarded; failovers are kept longer. "+
 			"For older events, run journalctl -u hamgr on the managers.\n",
 			s.EventsSince.Local().Format(command.TimeLayout))
 	}

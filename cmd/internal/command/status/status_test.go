@@ -123,7 +123,7 @@ func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
 	n.Answers["GET /v1/protections/web1"] = []any{apiv1.GuestOf(commandtest.Protection(core.Solo, 2, nil).Protections[0])}
 	n.Want(t, 0, "waiting\nweb1: waiting for db1;", "", "status")
 	n.Want(t, 0, "web1 runs on h1", "", "start", "web1")
-	n.Want(t, 0, "TIME", "were discarded", "events")
+	n.Want(t, 0, "TIME", "may have been discarded", "events")
 }
 
 // TestStatusCheck checks that the exit code alone tells a script whether the cluster needs attention.

@@ -98,7 +98,7 @@ const views = {
         h('h2', null, 'Event log'),
         eventList(known.events, 300),
         known.status.events_since &&
-          h('p', {class: 'none'}, `Routine events before ${at(known.status.events_since)} were discarded.`),
+          h('p', {class: 'none'}, `Routine events before ${at(known.status.events_since)} may have been discarded.`),
       ),
     ],
   },
