@@ -38,6 +38,7 @@ type Notice struct {
 	event    core.Event // for Doctor's format, which has names of its own for events
 	fault    string     // see problem.Problem.Fault
 	repeated bool       // it was told before, and that may have been missed
+	summary  *summary   // set if it stands for several notices
 }
 
 // severities are those of the types.
@@ -103,6 +104,9 @@ func (n Notice) subject() [][2]string {
 
 // text is the notice in a line for people.
 func (n Notice) text() string {
+	if n.summary != nil {
+		return n.summary.headline
+	}
 	words := map[Stage]string{Begins: n.Type, Ends: n.Type + " is over", Message: n.Type}[n.Stage]
 	if n.Guest != "" {
 		words += ", " + n.Guest

@@ -28,6 +28,11 @@ const (
 	// each one is an entry in the Raft log.
 	memoInterval   = 10 * time.Second
 	clusterTimeout = 2 * time.Second
+	// restFactor is how many times longer than an evaluation the pause after it is. A large cluster changes hundreds of
+	// times after a host's failure, and the failovers need the CPU more.
+	restFactor = 9
+	// maxRest limits the pause after looking for problems. It is short enough for them to join the summary of the events.
+	maxRest = gatherFor / 2
 )
 
 // Alarms notifies the receivers in one node's configuration while that node is the leader, and when it has lost
@@ -102,14 +107,17 @@ func (a *Alarms) lead(ctx context.Context) {
 	group := a.newSenderGroup()
 	defer group.stop()
 
-	l := newLeader(s, group.senders, a.alive, a.Limits, a.log)
-	l.network, l.shortages, l.waits = a.Network, a.Shortages, a.Waits
+	l := newLeader(s, group.senders, a.alive, a.log)
+	l.network, l.waits = a.Network, a.Waits
 	group.start(ctx)
+	wg.Go(func() { a.makeForecasts(ctx, l) })
 	wg.Go(func() { a.writeMemos(ctx, l) })
 	a.leader.Store(l)
 	defer a.leader.Store(nil)
 
-	for range wait.Changes(ctx, a.cluster.Watch, a.pollInterval) {
+	changed, unwatch := a.cluster.Watch()
+	defer unwatch()
+	for restUntil := time.Now(); ctx.Err() == nil; {
 		// The state is read first, so that no later event comes from a former leader or goes to the old receivers.
 		state := a.cluster.State()
 		if !a.cluster.IsLeader() {
@@ -119,6 +127,42 @@ func (a *Alarms) lead(ctx context.Context) {
 			l.setSenders(group.senders)
 			group.start(ctx)
 		}
-		l.follow(state)
+		began := time.Now()
+		next := restUntil.Sub(began)
+		if next > 0 {
+			l.followEvents(state)
+		} else {
+			l.follow(state)
+			next, restUntil = a.pollInterval, time.Now().Add(min(restFactor*time.Since(began), maxRest))
+		}
+		select {
+		case <-changed:
+		case <-time.After(next):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// forecast says which failures the cluster could not cope with.
+type forecast struct {
+	limits    []core.Limit
+	shortages []core.Shortage
+}
+
+// makeForecasts keeps the leader's forecast up to date. A forecast simulates the failure of every host, so the other
+// alarms must not wait for it. Its own alarms are delayed by neededAfter anyway.
+func (a *Alarms) makeForecasts(ctx context.Context, l *leader) {
+	for {
+		began, s, f := time.Now(), a.cluster.State(), &forecast{}
+		if a.Limits != nil {
+			f.limits = a.Limits(s)
+		}
+		if a.Shortages != nil {
+			f.shortages = a.Shortages(s)
+		}
+		l.forecast.Store(f)
+		if wait.Sleep(ctx, a.pollInterval+min(restFactor*time.Since(began), neededAfter/2)) != nil {
+			return
+		}
 	}
 }

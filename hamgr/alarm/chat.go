@@ -22,7 +22,11 @@ var (
 
 // chatText returns the text of a notice, escaped and truncated for a chat service.
 func chatText(n Notice, s destination, escapes *strings.Replacer) string {
-	text := escapes.Replace(safetext.Block(s.Cluster + ": " + n.text()))
+	text := s.Cluster + ": " + n.text()
+	if n.summary != nil {
+		text += "\n- " + strings.Join(n.summary.groups, "\n- ")
+	}
+	text = escapes.Replace(safetext.Block(text))
 	text = strings.ReplaceAll(text, "](", "] (")
 	runes := []rune(mention.ReplaceAllString(text, "@\u200b")) // a zero-width space
 	return string(runes[:min(len(runes), maxChatMessage)])

@@ -36,11 +36,14 @@ func (s destination) wants(n Notice) bool {
 	return !listed || f.body(n, s) != nil
 }
 
-// deliver sends one notice to the receiver. If the receiver's format is a list, it can send several in one request.
+// deliver sends one of the batches of notices to the receiver.
 func (s destination) deliver(ctx context.Context, list ...Notice) error {
+	if s.forPeople() && len(list) > 1 {
+		list = []Notice{summarize(list)}
+	}
 	switch s.Type {
 	case "syslog":
-		return s.syslog(ctx, list[0])
+		return s.syslog(ctx, list)
 	case "mail":
 		return s.mail(ctx, list[0])
 	}

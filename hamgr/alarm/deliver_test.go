@@ -53,6 +53,7 @@ func (l *logs) String() string {
 // hasty shortens the retry intervals.
 func hasty(s *sender) {
 	s.firstWait, s.maxWait, s.patience = time.Millisecond, 4*time.Millisecond, 10*time.Millisecond
+	s.gatherFor = time.Millisecond
 }
 
 // all returns receivers that subscribe to every event.
@@ -328,8 +329,8 @@ func TestTooMany(t *testing.T) {
 		got = append(got, n.ID+" "+string(n.Stage))
 	}
 	if fmt.Sprint(got) != "[hamgr.protection.degraded/web2 begins hamgr.protection.solo/web1 ends]" ||
-		!strings.Contains(l.String(), "dropped=1023") {
-		t.Errorf("got %v and the log %s, want the last notice of each alarm and dropped=1023", got, l)
+		!strings.Contains(l.String(), fmt.Sprint("dropped=", queueLength-1)) {
+		t.Errorf("got %v and the log %s, want the last notice of each alarm and the number of the others", got, l)
 	}
 }
 

@@ -17,7 +17,7 @@
 // Start with alarms.go, and then read leader.go.
 //
 //	raising alarms  alarm.go, problems.go, due.go, active.go, memo.go
-//	queues          sender*.go, deliver.go
-//	formats         formats.go, alertmanager.go, chat.go, cloudevents.go, openstack.go
+//	queues          sender*.go, batches.go, deliver.go
+//	formats         formats.go, alertmanager.go, chat.go, cloudevents.go, openstack.go, summary.go
 //	transports      http.go, mail*.go, smtp.go, syslog.go
 package alarm

@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"cmp"
+	"reflect"
 	"slices"
 	"time"
 
@@ -20,19 +21,53 @@ const (
 	waitingAfter = 10 * time.Second
 	// stuckAfter is how long a seed may fail, and a guest that was started may lack a backup host.
 	stuckAfter = time.Minute
+	// evaluationLasts is how long the problems of an unchanged cluster are reused. A few depend on the time alone, such
+	// as an overdue backup.
+	evaluationLasts = 10 * time.Second
 )
+
+// evaluation is the result of looking for problems in one state.
+type evaluation struct {
+	time    time.Time
+	index   uint64
+	failing int               // the number of hosts that monitors report, which falls as reports expire
+	facts   problem.Facts     // without the time
+	unknown []string          // the alarm types for which this leader has no observations yet
+	notices map[string]Notice // by ID
+}
+
+// evaluate updates l.found, unless the state and the observations are the same as before.
+func (l *leader) evaluate(s core.State) {
+	facts, unknown := l.observe(s)
+	last, failing := &l.found, 0
+	for name := range s.Nodes {
+		if _, reported := s.Failing(name, time.Now()); reported {
+			failing++
+		}
+	}
+	last.unknown = unknown
+	unchanged := s.Index == last.index && failing == last.failing && reflect.DeepEqual(facts, last.facts)
+	if unchanged && time.Since(last.time) < evaluationLasts {
+		return
+	}
+	last.time, last.index, last.failing, last.facts = time.Now(), s.Index, failing, facts
+	facts.Now = last.time
+	last.notices = notices(s, facts)
+}
 
 // observe returns this leader's observations, and the alarm types for which it has none yet.
 func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
-	f = problem.Facts{Now: time.Now(), Down: map[string]string{}, Guests: map[string]problem.GuestFacts{}}
+	f = problem.Facts{Down: map[string]string{}, Guests: map[string]problem.GuestFacts{}}
 	for name, n := range s.Nodes {
 		if !n.Witness && !l.alive(name) { // the state records a silent witness
 			f.Down[name] = "unreachable"
 		}
 	}
 
-	if l.limits != nil {
-		f.Limits = l.limits(s)
+	if last := l.forecast.Load(); last == nil {
+		unknown = append(unknown, Needed, Room)
+	} else {
+		f.Limits, f.Shortages = last.limits, last.shortages
 	}
 	checked := false
 	if l.network != nil {
@@ -40,11 +75,6 @@ func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
 	}
 	if !checked {
 		unknown = append(unknown, Network)
-	}
-	if l.shortages == nil {
-		unknown = append(unknown, Room)
-	} else {
-		f.Shortages = l.shortages(s)
 	}
 	if l.waits == nil {
 		return f, append(unknown, Waiting)
@@ -60,8 +90,8 @@ func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
 // due returns the alarms that should be active now, by ID. It keeps the active alarms that this leader cannot evaluate
 // yet. The caller must hold the lock.
 func (l *leader) due(s core.State) map[string]Notice {
-	facts, unknown := l.observe(s)
-	all, due, since := notices(s, facts), map[string]Notice{}, map[string]time.Time{}
+	now, all, unknown := time.Now(), l.found.notices, l.found.unknown
+	due, since := map[string]Notice{}, map[string]time.Time{}
 	witnessDown := false
 	for _, n := range all {
 		witnessDown = witnessDown || n.Type == Witness
@@ -77,8 +107,8 @@ func (l *leader) due(s core.State) map[string]Notice {
 		if n.Type == Away && failedOver || n.Type == Needed && witnessDown { // the other alarm implies this one
 			continue
 		}
-		since[id] = cmp.Or(l.since[id], facts.Now)
-		if _, active := l.active[id]; active || facts.Now.Sub(since[id]) >= delay(n, s) {
+		since[id] = cmp.Or(l.since[id], now)
+		if _, active := l.active[id]; active || now.Sub(since[id]) >= delay(n, s) {
 			due[id] = n
 		}
 	}

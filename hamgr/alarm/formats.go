@@ -24,6 +24,7 @@ type format struct {
 	list        bool   // the request body is a list of alarms
 	acts        bool   // the receiver takes a failed host out of service, so it must not get an outdated host alarm
 	perHost     bool   // the receiver keeps one alarm per type and host, not one per guest
+	people      bool   // people read the messages, so many notices become one summary
 
 	// body converts a notice. It returns nil if the receiver has no use for the notice.
 	body func(Notice, destination) any
@@ -37,7 +38,7 @@ var formats = map[string]format{
 	"alertmanager":      {path: "/api/v2/alerts", list: true, body: alertmanager},
 	"cloudevents":       {contentType: "application/cloudevents+json", body: cloudEvent},
 	"webhook":           {body: webhook},
-	"chat":              {body: chat},
-	"discord":           {body: discord},
-	"teams":             {body: teams},
+	"chat":              {people: true, body: chat},
+	"discord":           {people: true, body: discord},
+	"teams":             {people: true, body: teams},
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -23,20 +24,21 @@ const (
 )
 
 // leader derives alarms from the cluster state while this node is the leader. The callers of due, dispatch,
-// hostIsBack and memo must hold the lock.
+// hostIsBack and memo must hold the lock. Deliveries need it too, so problems are evaluated without it.
 type leader struct {
 	senders []*sender
 	alive   func(host string) bool
 
 	// These are the optional functions of Alarms.
-	network   func() ([]core.Unfit, bool)
-	limits    func(core.State) []core.Limit
-	shortages func(core.State) []core.Shortage
-	waits     func(core.State) map[string]core.Wait
+	network func() ([]core.Unfit, bool)
+	waits   func(core.State) map[string]core.Wait
+
+	forecast atomic.Pointer[forecast] // nil until this leader has made one
+	found    evaluation               // only for the goroutine that calls follow
 
 	mu         sync.Mutex           // guards the fields below
 	since      map[string]time.Time // by alarm ID: when its problem was first seen
-	index      uint64               // the Raft index of the last state that follow has processed
+	index      uint64               // the Raft index of the last state whose events are queued
 	memoIndex  uint64               // the value of index in the last memo
 	active     map[string]Notice    // by alarm ID: the alarms that were raised and are not resolved yet
 	aliveSince map[string]time.Time // by host: since when a failed host has been sending heartbeats again
@@ -44,9 +46,7 @@ type leader struct {
 }
 
 // newLeader continues from the previous leader's memo. Alarms that were delivered after that memo are sent again.
-func newLeader(
-	s core.State, senders []*sender, alive func(string) bool, limits func(core.State) []core.Limit, log *slog.Logger,
-) *leader {
+func newLeader(s core.State, senders []*sender, alive func(string) bool, log *slog.Logger) *leader {
 	m, found := readMemo(s)
 	if !found {
 		for _, e := range s.Events {
@@ -57,7 +57,7 @@ func newLeader(
 	}
 
 	l := &leader{
-		senders: senders, alive: alive, limits: limits, index: m.Index, memoIndex: m.Index, dirty: !found,
+		senders: senders, alive: alive, index: m.Index, memoIndex: m.Index, dirty: !found,
 		active: map[string]Notice{}, aliveSince: map[string]time.Time{},
 	}
 	for _, n := range m.Lasting {
@@ -96,6 +96,13 @@ func newLeader(
 
 // follow queues a notice for each new event, and for each alarm that was raised or resolved since the last call.
 func (l *leader) follow(s core.State) {
+	l.followEvents(s)
+	l.evaluate(s)
+	l.followProblems(s)
+}
+
+// followEvents queues a notice for each new event.
+func (l *leader) followEvents(s core.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	events, _ := s.EventsAfter(l.index)
@@ -104,8 +111,13 @@ func (l *leader) follow(s core.State) {
 			l.dispatch(n)
 		}
 	}
-
 	l.index = max(l.index, s.Index)
+}
+
+// followProblems raises and resolves alarms according to the last evaluation, which must be of s.
+func (l *leader) followProblems(s core.State) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	now := l.due(s)
 	for _, n := range sorted(l.active) {
 		if !n.lasts(s, now, l.hostIsBack) {

@@ -101,7 +101,7 @@ func TestRepeats(t *testing.T) {
 func queued(c *agreed, alive func(string) bool) (*leader, *sender) {
 	s := newSender(destination{Receiver: config.Receiver{Type: "doctor", URL: "http://x"}},
 		slog.New(slog.DiscardHandler))
-	l := newLeader(c.State(), []*sender{s}, alive, nil, slog.New(slog.DiscardHandler))
+	l := newLeader(c.State(), []*sender{s}, alive, slog.New(slog.DiscardHandler))
 	return l, s
 }
 
@@ -226,7 +226,7 @@ func TestForgotten(t *testing.T) {
 		c.about("web1", core.Command{Kind: core.Trouble})
 	}
 	_, s = queued(c, func(string) bool { return false })
-	if n, ok := s.queue.first(); !ok || n.ID != "hamgr.protection.solo/web1" || doctor(n, destination{}) == nil {
+	if n := s.queue.waiting()[0]; n.ID != "hamgr.protection.solo/web1" || doctor(n, destination{}) == nil {
 		t.Errorf("got %+v first, want web1's solo alarm", n)
 	}
 }
@@ -266,7 +266,7 @@ func TestShow(t *testing.T) {
 		t.Error("it does not lead yet")
 	}
 	c.about("web1", core.Command{Kind: core.FailOver, HostDown: true, Cause: "h1 is silent"})
-	a.leader.Store(newLeader(c.State(), nil, func(string) bool { return false }, nil, a.log))
+	a.leader.Store(newLeader(c.State(), nil, func(string) bool { return false }, a.log))
 	list, ok := a.Active()
 	slices.SortFunc(list, func(a, b apiv1.Alarm) int { return strings.Compare(a.ID, b.ID) })
 	if !ok || len(list) != 2 || list[0].Host != "h1" || list[0].Guest != "" || list[1].Guest != "web1" ||

@@ -35,6 +35,10 @@ func (s destination) message(from string, n Notice) (*mail.Msg, error) {
 	m.SetGenHeader("Auto-Submitted", "auto-generated") // RFC 3834: no out-of-office replies
 	var body strings.Builder
 	fmt.Fprintf(&body, "%s\n\n", n.text())
+	if n.summary != nil {
+		fmt.Fprintf(&body, "%s\n\nIn detail:\n\n%s\n\n", strings.Join(n.summary.groups, "\n"),
+			strings.Join(n.summary.details, "\n"))
+	}
 	for _, row := range [][2]string{
 		{"Cluster", s.Cluster}, {"Time", n.Time.UTC().Format(time.RFC3339)}, {"Guest", n.Guest}, {"Host", n.Host},
 		{"Alarm", n.ID}, {"Sent by", s.Node},

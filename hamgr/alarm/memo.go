@@ -9,7 +9,7 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// maxEventsPerMemo forces a new memo after that many events, because the state keeps only a few hundred.
+// maxEventsPerMemo forces a new memo after that many events, because the state may keep only a few hundred.
 const maxEventsPerMemo = 100
 
 // memo is the delivery progress that a leader stores in core.State.Alarms for its successor.
@@ -46,16 +46,19 @@ func (l *leader) nextMemo(s core.State) (m memo, needed bool) {
 func (l *leader) memo(s core.State) memo {
 	m := memo{Index: l.index, Behind: map[string]uint64{}}
 	lasting := maps.Clone(l.active)
+	var recent uint64 // the index from which events count as recent
+	if n := len(s.Events); n >= maxEventsPerMemo {
+		recent = s.Events[n-maxEventsPerMemo].Index
+	}
 	for _, to := range l.senders {
 		for i, n := range to.queue.waiting() {
 			if i == 0 {
 				m.Behind[to.key()] = n.Index
 			}
-			later, _ := s.EventsAfter(n.Index)
 			// The next leader replays recent events. It detects any other undelivered change by comparing the state
 			// with Lasting, so such a change is undone here.
 			switch {
-			case n.event.Kind != "" && len(later) < maxEventsPerMemo:
+			case n.event.Kind != "" && n.Index >= recent:
 			case n.event.Kind == "" && n.Stage == Begins:
 				delete(lasting, n.ID)
 			case n.Stage == Ends:

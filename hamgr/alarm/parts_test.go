@@ -21,10 +21,11 @@ func TestAlarmsOfDevices(t *testing.T) {
 				{Part: core.Part{Kind: kind, Name: "b", Device: "two", Health: core.HealthFailed}},
 			}
 			s.Parts = map[string][]core.PartRecord{host: parts}
-			l := newLeader(s, nil, func(string) bool { return true }, nil, slog.New(slog.DiscardHandler))
+			l := newLeader(s, nil, func(string) bool { return true }, slog.New(slog.DiscardHandler))
 			id := typ + "/" + host + "/one"
 			wantCause := func(want string) {
 				t.Helper()
+				s.Index++
 				l.follow(s)
 				if got := l.active[id].Cause; !strings.Contains(got, want) {
 					t.Fatalf("got the alarms %v, want %s with %q", l.lasting(), id, want)
@@ -46,6 +47,7 @@ func TestAlarmsOfDevices(t *testing.T) {
 			}
 
 			parts[0].Health = core.HealthOK
+			s.Index++
 			l.follow(s)
 			if got := l.lasting(); len(got) != 1 || got[0].Target != "two" {
 				t.Errorf("got the alarms %v, want only that of the other device", got)
@@ -78,7 +80,7 @@ func TestNextLeaderDoesNotRepeatTheAlarmOfADevice(t *testing.T) {
 		elect := func() *leader {
 			s, part := c.State(), core.Part{Kind: core.StoragePart, Name: "a", Health: core.HealthFailed}
 			s.Parts = map[string][]core.PartRecord{"h1": {{Part: part}}}
-			return newLeader(s, nil, func(string) bool { return true }, nil, slog.New(slog.DiscardHandler))
+			return newLeader(s, nil, func(string) bool { return true }, slog.New(slog.DiscardHandler))
 		}
 		m := elect().memo(c.State())
 		edit(&m)

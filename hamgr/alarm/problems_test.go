@@ -182,9 +182,9 @@ func TestHostIsAway(t *testing.T) {
 func TestRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, shortages := newAgreed(t), []core.Shortage{{Node: "h1", Guests: []string{"web1"}}}
-		l := newLeader(c.State(), nil, func(string) bool { return true }, nil, slog.New(slog.DiscardHandler))
-		l.shortages = func(core.State) []core.Shortage { return shortages }
+		l := newLeader(c.State(), nil, func(string) bool { return true }, slog.New(slog.DiscardHandler))
 		for i, want := range []int{0, 1, 0} {
+			l.forecast.Store(&forecast{shortages: shortages})
 			l.follow(c.State())
 			if got := l.lasting(); len(got) != want || want > 0 && got[0].ID != "hamgr.host.room/h1" {
 				t.Errorf("step %d: got %+v, want %d capacity alarms for h1", i, got, want)
@@ -206,11 +206,12 @@ func TestNeeded(t *testing.T) {
 			{Nodes: []string{"h2"}},
 		}
 		begin := func() *leader {
-			return newLeader(c.State(), nil, func(string) bool { return true },
-				func(core.State) []core.Limit { return limits }, slog.New(slog.DiscardHandler))
+			return newLeader(c.State(), nil, func(string) bool { return true }, slog.New(slog.DiscardHandler))
 		}
 
 		l := begin()
+		l.forecast.Store(&forecast{limits: limits})
+		l.follow(c.State())
 		for _, step := range []struct {
 			after time.Duration
 			want  int
@@ -236,7 +237,7 @@ func TestNeeded(t *testing.T) {
 		if l = begin(); len(l.lasting()) != 1 {
 			t.Error("the next leader does not know it")
 		}
-		limits = nil
+		l.forecast.Store(&forecast{})
 		if l.follow(c.State()); len(l.lasting()) > 0 {
 			t.Error("it is over, and lasts")
 		}

@@ -17,8 +17,10 @@ type sender struct {
 	log   *slog.Logger
 	queue *queue
 
+	transport func(context.Context, ...Notice) error // destination.deliver; tests replace it
+
 	lasting   func() []Notice // the alarms that are not over
-	delivered func()          // is called after each notice
+	delivered func()          // is called after each batch of notices
 	outcome   func(error)     // is told of a failure that operators should see, and with nil of a success
 
 	tryTimeout time.Duration // of one request
@@ -27,6 +29,7 @@ type sender struct {
 	patience   time.Duration // with an alarm at which a receiver fails that is there
 
 	repeatEvery time.Duration
+	gatherFor   time.Duration // see gather
 }
 
 func newSender(s destination, log *slog.Logger) *sender {
@@ -34,6 +37,7 @@ func newSender(s destination, log *slog.Logger) *sender {
 		destination: s, log: log.With("receiver", s.label()), queue: &queue{wake: make(chan struct{}, 1), limit: queueLength},
 		lasting: func() []Notice { return nil }, delivered: func() {}, outcome: func(error) {},
 		tryTimeout: 10 * time.Second, firstWait: 50 * time.Millisecond, maxWait: 2 * time.Second, patience: 30 * time.Second, repeatEvery: repeatEvery,
+		gatherFor: gatherFor, transport: s.deliver,
 	}
 }
 
@@ -59,21 +63,22 @@ func (s *sender) run(ctx context.Context) {
 		case <-repeat:
 			again = true
 		}
-		for ctx.Err() == nil {
-			n, ok := s.queue.first()
-			if !ok {
-				break
+		s.gather(ctx)
+		for batch := range s.batches(s.queue.waiting()) {
+			wanted := slices.DeleteFunc(slices.Clone(batch), func(n Notice) bool { return !s.wants(n) || s.late(n) || s.shared(n) })
+			if len(wanted) > 0 {
+				s.tell(ctx, wanted...)
 			}
-			if s.wants(n) && !s.late(n) && !s.shared(n) {
-				s.tell(ctx, n)
+			if ctx.Err() != nil {
+				return
 			}
-			if repeat != nil && n.Stage == Ends {
-				ended = append(ended, n)
-			}
-			if ctx.Err() == nil {
+			for _, n := range batch {
+				if repeat != nil && n.Stage == Ends {
+					ended = append(ended, n)
+				}
 				s.queue.done(n)
-				s.delivered()
 			}
+			s.delivered()
 		}
 		if !again {
 			continue
@@ -96,8 +101,8 @@ func (s *sender) shared(n Notice) bool {
 	return formats[s.Type].perHost && n.Stage == Ends && slices.ContainsFunc(s.lasting(), func(l Notice) bool { return l.Type == n.Type && l.Host == n.Host })
 }
 
-// tell tries until the receiver takes the notice, or surely never will. One that is away is waited for.
-func (s *sender) tell(ctx context.Context, n Notice) {
+// tell tries until the receiver takes the notices, or surely never will. One that is away is waited for.
+func (s *sender) tell(ctx context.Context, list ...Notice) {
 	began, said := time.Now(), false
 	defer func() {
 		if said && ctx.Err() != nil { // the next leader retries, and reports its own failures
@@ -106,7 +111,7 @@ func (s *sender) tell(ctx context.Context, n Notice) {
 	}()
 	backoff := wait.Backoff{Min: s.firstWait, Max: s.maxWait}
 	for {
-		err := s.try(ctx, n)
+		err := s.try(ctx, list...)
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -117,7 +122,7 @@ func (s *sender) tell(ctx context.Context, n Notice) {
 			}
 			return
 		case errors.Is(err, errRefused), errors.Is(err, errFailed) && time.Since(began) > s.patience:
-			s.log.Warn("alarm not delivered", "alarm", n.ID, "err", err)
+			s.log.Warn("alarm not delivered", "alarm", list[0].ID, "count", len(list), "err", err)
 			s.outcome(err)
 			return
 		}
@@ -139,11 +144,11 @@ func (s *sender) tell(ctx context.Context, n Notice) {
 func (s *sender) try(ctx context.Context, list ...Notice) error {
 	ctx, cancel := context.WithTimeout(ctx, s.tryTimeout)
 	defer cancel()
-	return s.deliver(ctx, list...)
+	return s.transport(ctx, list...)
 }
 
-// queueLength is how many alarms may wait for a receiver that is away.
-const queueLength = 1024
+// queueLength is how many alarms may wait for a receiver that is away. It suffices for four about each of 4,000 guests.
+const queueLength = 16384
 
 // queue is what waits for one receiver, in order.
 type queue struct {
@@ -178,16 +183,6 @@ func newest(list []Notice) (out []Notice) {
 	}
 	slices.Reverse(out)
 	return out
-}
-
-// first leaves the notice in the queue, until it is done.
-func (q *queue) first() (Notice, bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.list) == 0 {
-		return Notice{}, false
-	}
-	return q.list[0], true
 }
 
 // done removes the notice that was the first, unless it was dropped meanwhile.

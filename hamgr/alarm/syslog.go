@@ -37,18 +37,13 @@ func (s destination) syslogLine(n Notice) string {
 		n.Time.UTC().Format("2006-01-02T15:04:05.000000Z"), s.Node, n.Type, safetext.Line(n.text(), safetext.MaxCause))
 }
 
-// syslog sends one notice over a new connection.
-func (s destination) syslog(ctx context.Context, n Notice) error {
+// syslog sends notices over a new connection.
+func (s destination) syslog(ctx context.Context, list []Notice) error {
 	u, err := url.Parse(s.URL)
 	if err != nil {
 		return err
 	}
 	port := cmp.Or(u.Port(), map[string]string{"udp": "514", "tcp": "514", "tls": "6514"}[u.Scheme])
-	line := s.syslogLine(n)
-	if u.Scheme != "udp" { // RFC 6587 and RFC 5425 prefix each message with its length
-		line = fmt.Sprintf("%d %s", len(line), line)
-	}
-
 	conn, err := s.dial(ctx, u.Scheme, net.JoinHostPort(u.Hostname(), port))
 	if err != nil {
 		return err
@@ -58,8 +53,14 @@ func (s destination) syslog(ctx context.Context, n Notice) error {
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = conn.SetDeadline(deadline)
 	}
-	if _, err := io.WriteString(conn, line); err != nil {
-		return err
+	for _, n := range list {
+		line := s.syslogLine(n)
+		if u.Scheme != "udp" { // RFC 6587 and RFC 5425 prefix each message with its length
+			line = fmt.Sprintf("%d %s", len(line), line)
+		}
+		if _, err := io.WriteString(conn, line); err != nil {
+			return err
+		}
 	}
 
 	half, ok := conn.(interface{ CloseWrite() error })

@@ -67,7 +67,7 @@ func ofDevice(s core.State, host string, parts []core.Part) Problem {
 
 	text := worst.Describe(host) + "; it affects " + describeUsers(guests, replicas)
 	if len(others) > 0 {
-		text += "; the device also carries " + joinNames(others)
+		text += "; the device also carries " + JoinNames(others)
 	}
 	p := ofPartKind[worst.Kind].with(details{host: host, cause: text})
 	p.Device, p.Fault = device(worst), worst.Describe(host)
@@ -117,18 +117,18 @@ func Affects(p Problem, guest core.Protection, parts []core.PartRecord) bool {
 func describeUsers(guests, replicas []string) string {
 	var users []string
 	if len(guests) > 0 {
-		users = append(users, joinNames(guests))
+		users = append(users, JoinNames(guests))
 	}
 	if len(replicas) == 1 {
 		users = append(users, "the replica of "+replicas[0])
 	} else if len(replicas) > 1 {
-		users = append(users, "the replicas of "+joinNames(replicas))
+		users = append(users, "the replicas of "+JoinNames(replicas))
 	}
 	return cmp.Or(strings.Join(users, " and "), "no protected guest now")
 }
 
-// joinNames sorts names, and lists the first few.
-func joinNames(names []string) string {
+// JoinNames sorts names, and lists the first few.
+func JoinNames(names []string) string {
 	slices.Sort(names)
 	if len(names) > maxNames {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)

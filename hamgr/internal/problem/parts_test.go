@@ -76,7 +76,7 @@ func TestEachFaultyDeviceIsOneProblem(t *testing.T) {
 
 func TestLongListsAreShortened(t *testing.T) {
 	for names, want := range map[string]string{"jihgfedcba": "i, j", "lkjihgfedcba": "i, j and 2 more"} {
-		if got := joinNames(strings.Split(names, "")); !strings.HasSuffix(got, want) {
+		if got := JoinNames(strings.Split(names, "")); !strings.HasSuffix(got, want) {
 			t.Errorf("got %q, want it to end with %q", got, want)
 		}
 	}
