@@ -25,6 +25,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
+	"github.com/hamgr/hamgr/hamgr/internal/outlook"
 	"github.com/hamgr/hamgr/hamgr/saved"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/logs"
@@ -76,6 +77,7 @@ type Server struct {
 	denials    logs.Throttle
 
 	waiting atomic.Int64 // requests that wait (acquireWaitSlot)
+	outlook outlook.Cache
 	looks   shared[apiv1.Status]
 	stats   sharedBy[map[string]apiv1.Stats]
 	copies  sharedBy[[]string] // copiesOn

@@ -49,7 +49,8 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 		out.PendingReturn = s.PendingReturn()
 	}
 	if s.seesAll() { // Only a manager knows which hosts are alive, and so which failures would be too much.
-		out.Limits, out.Shortages = core.Limits(st, s.View()), core.Shortages(st, s.View())
+		view := s.View()
+		out.Limits, out.Shortages = s.outlook.Limits(st, view), s.outlook.Shortages(st, view)
 	}
 	var stats map[string]map[string]apiv1.Stats
 	if askHosts {

@@ -13,7 +13,7 @@ func (s *Server) waits(st core.State) map[string]core.Wait {
 	if !s.seesAll() || s.stale() != nil {
 		return nil
 	}
-	return core.Waits(st, s.View())
+	return s.outlook.Waits(st, s.View())
 }
 
 // shownPhase reports a guest that waits for a dependency as recovering, although the state calls it protected until

@@ -33,6 +33,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/internal/addon"
 	"github.com/hamgr/hamgr/hamgr/internal/health"
+	"github.com/hamgr/hamgr/hamgr/internal/outlook"
 	"github.com/hamgr/hamgr/hamgr/netcheck"
 	"github.com/hamgr/hamgr/hamgr/scale"
 	"github.com/hamgr/hamgr/hamgr/transport"
@@ -272,9 +273,10 @@ func (n *Node) watchPeers(role Role, part Parts) (err error) {
 	}, n.Log)
 	n.alarms.Network = n.Network.Faults
 	n.alarms.QuorumLost = n.cluster.QuorumLost
-	n.alarms.Waits = func(s core.State) map[string]core.Wait { return core.Waits(s, n.view()) }
-	n.alarms.Limits = func(s core.State) []core.Limit { return core.Limits(s, n.view()) }
-	n.alarms.Shortages = func(s core.State) []core.Shortage { return core.Shortages(s, n.view()) }
+	cached := &outlook.Cache{}
+	n.alarms.Waits = func(s core.State) map[string]core.Wait { return cached.Waits(s, n.view()) }
+	n.alarms.Limits = func(s core.State) []core.Limit { return cached.Limits(s, n.view()) }
+	n.alarms.Shortages = func(s core.State) []core.Shortage { return cached.Shortages(s, n.view()) }
 	n.cluster.OnEvent(func(e core.Event) { logEvent(n.Log, e) })
 	part("detector", n.detector.Run)
 	part("alarms", func(ctx context.Context) error { n.alarms.Run(ctx); return nil })
