@@ -28,14 +28,23 @@ func (h *Host) OnDiskError(ctx context.Context, name string, report func(DiskErr
 	context.AfterFunc(ctx, func() { h.diskWatchers.Delete(&report) })
 }
 
+// diskEvents matches QEMU's events about failed requests and block jobs. libvirt's own events omit the jobs that it has
+// not started. JOB_STATUS_CHANGE is left out, because each checkpoint pauses the jobs.
+const diskEvents = "^BLOCK_(IO_ERROR|JOB_.*)$"
+
+// onDiskEvent handles one of diskEvents.
+func (h *Host) onDiskEvent(_ *libvirt.Connect, d *libvirt.Domain, e *libvirt.DomainQemuMonitorEvent) {
+	if e.Event != "BLOCK_IO_ERROR" {
+		h.jobEvents.Add(1)
+	} else if name, err := d.GetName(); err == nil {
+		h.publishDiskError(name, e.Details)
+	}
+}
+
 // subscribeToDiskErrorsLocked registers the callback on the event connection.
 func (h *Host) subscribeToDiskErrorsLocked() error {
-	callback := func(_ *libvirt.Connect, d *libvirt.Domain, e *libvirt.DomainQemuMonitorEvent) {
-		if name, err := d.GetName(); err == nil {
-			h.publishDiskError(name, e.Details)
-		}
-	}
-	id, err := h.eventConn.DomainQemuMonitorEventRegister(nil, "BLOCK_IO_ERROR", callback, 0)
+	const flags = libvirt.CONNECT_DOMAIN_QEMU_MONITOR_EVENT_REGISTER_REGEX
+	id, err := h.eventConn.DomainQemuMonitorEventRegister(nil, diskEvents, h.onDiskEvent, flags)
 	if HasCode(err, libvirt.ERR_NO_SUPPORT) { // The driver does not run QEMU.
 		return nil
 	}

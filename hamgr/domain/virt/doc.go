@@ -7,7 +7,7 @@
 // Start with host.go, and then read calls.go.
 //
 //	connections       pool.go, reconnect.go, bounded.go, locks.go, errors.go
-//	inspection        inspect.go, info.go, guests.go, state.go, status.go, process.go
+//	inspection        inspect.go, info.go, guests.go, state.go, status.go, process.go, memo.go
 //	starts and stops  start.go, lifecycle.go, autostart.go, crash.go
 //	definitions       define.go, domainxml.go, userxml.go, portable.go, mark.go
 //	events            event*.go, flushevents.go, diskerrors.go

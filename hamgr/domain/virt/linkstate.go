@@ -1,6 +1,7 @@
 package virt
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"slices"
@@ -20,10 +21,17 @@ func DisabledLinks(name string) map[string]bool {
 	return parseDisabledLinks(status)
 }
 
+// parseDisabledLinks parses only the interfaces, which are a small part of the file and follow each other.
 func parseDisabledLinks(status []byte) map[string]bool {
+	const endTag = "</interface>"
+	devices := status[max(0, bytes.LastIndex(status, []byte("<devices>"))):] // Metadata comes before them.
+	start, end := bytes.Index(devices, []byte("<interface ")), bytes.LastIndex(devices, []byte(endTag))
 	down := map[string]bool{}
-	if t, err := guestxml.ReadTree(string(status)); err == nil {
-		for _, nic := range t.FindElements("domain/devices/interface") {
+	if start < 0 || end < start {
+		return down
+	}
+	if t, err := guestxml.ReadTree("<devices>" + string(devices[start:end]) + endTag + "</devices>"); err == nil {
+		for _, nic := range t.SelectElements("interface") {
 			down[TargetDev(nic)] = nic.FindElement("link[@state='down']") != nil
 		}
 	}

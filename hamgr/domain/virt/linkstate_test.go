@@ -18,6 +18,15 @@ func TestDisabledLinks(t *testing.T) {
 	}
 }
 
+func TestDisabledLinksOfAGuestWithoutInterfaces(t *testing.T) {
+	const metadata = `<metadata><devices><interface type='x'><target dev='other'/></interface></devices></metadata>`
+	for _, status := range []string{"", "<devices><interface ", "<domain>" + metadata + "<devices></devices></domain>"} {
+		if got := parseDisabledLinks([]byte(status)); len(got) != 0 {
+			t.Errorf("got the links %v from %q, want none", got, status)
+		}
+	}
+}
+
 func TestLinkThatIsDefinedAsDown(t *testing.T) {
 	h, err := Open(t.Context(), "test:///default")
 	check.Must(t, err)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"libvirt.org/go/libvirt"
 )
@@ -13,6 +14,9 @@ var xmlCache = struct {
 	sync.Mutex
 	last map[xmlKey]cachedXML
 }{last: map[xmlKey]cachedXML{}}
+
+// xmlFallbacks counts the answers from xmlCache, which a Memo must not keep.
+var xmlFallbacks atomic.Uint64
 
 type xmlKey struct {
 	name  string
@@ -38,6 +42,7 @@ func domainXMLOrCached(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string,
 	xmlCache.Lock()
 	defer xmlCache.Unlock()
 	if last, ok := xmlCache.last[key]; ok && errors.Is(err, ErrUnresponsive) && last.domainID == id {
+		xmlFallbacks.Add(1)
 		return last.text, nil
 	}
 	if err != nil {

@@ -18,7 +18,7 @@ func (l libvirtNetworks) Bridge(ctx context.Context, network string) (string, er
 }
 
 func (l libvirtNetworks) NICs(ctx context.Context, guest string) ([]virt.NIC, error) {
-	info, err := l.host.Inspect(ctx, guest)
+	info, err := l.host.InspectCached(ctx, guest)
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ func (h host) pools(ctx context.Context) (map[string]image.Pool, error) {
 }
 
 func (h host) guestImages(ctx context.Context, p core.Protection) ([]string, error) {
-	info, err := h.Libvirt.Inspect(ctx, p.Domain)
+	info, err := h.Libvirt.InspectCached(ctx, p.Domain)
 	if err != nil || info.UUID != p.UUID {
 		return nil, err
 	}

@@ -101,7 +101,7 @@ func (r *Reachability) probeBackupHost(ctx context.Context, backup string, conne
 
 // inspectNICs is the default for Reachability.namedNICs.
 func (r *Reachability) inspectNICs(ctx context.Context) ([]virt.NIC, error) {
-	info, err := r.node.Libvirt.Inspect(ctx, r.domain)
+	info, err := r.node.Libvirt.InspectCached(ctx, r.domain)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,170 @@
+package virt
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// polledGuest polls one guest through a Memo, and counts the reads.
+type polledGuest struct {
+	host     Host
+	name     string
+	status   string
+	modified time.Time
+	err      error
+
+	memo  Memo[int]
+	reads int
+}
+
+func newPolledGuest(name string) *polledGuest {
+	return &polledGuest{name: name, status: `<domstatus state='running'><domain id='1'><disk/></domain></domstatus>`}
+}
+
+// poll returns the number of the read that its result comes from.
+func (g *polledGuest) poll() (int, error) {
+	return g.memo.get(g.host.revisionWith(g.name, []byte(g.status), g.modified), func() (int, error) {
+		g.reads++
+		return g.reads, g.err
+	})
+}
+
+func TestMemoReadsAgainOnlyAfterAChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*polledGuest)
+		reads  int // of one poll before the change, and two after it
+	}{
+		"nothing": {func(*polledGuest) {}, 1},
+		"a checkpoint": {func(g *polledGuest) {
+			g.status = `<domstatus state='paused'><domain id='1'><disk/></domain></domstatus>`
+		}, 1},
+		"a detached disk": {func(g *polledGuest) {
+			g.status = `<domstatus state='running'><domain id='1'></domain></domstatus>`
+		}, 2},
+		"virsh edit": {func(g *polledGuest) { g.modified = time.Now() }, 2},
+		"a cancelled block job": {func(g *polledGuest) {
+			g.host.onDiskEvent(nil, nil, &libvirt.DomainQemuMonitorEvent{Event: "BLOCK_JOB_CANCELLED"})
+		}, 2},
+		"its QEMU has hung":     {func(*polledGuest) { xmlFallbacks.Add(1) }, 2},
+		"the guest has stopped": {func(g *polledGuest) { g.status = "" }, 3},
+		"libvirt is down":       {func(g *polledGuest) { g.host.down.Store(true) }, 3},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newPolledGuest("g1")
+			_, err := g.poll()
+			must(t, err)
+			c.change(g)
+			for range 2 {
+				if got, err := g.poll(); got != g.reads || err != nil {
+					t.Errorf("%s: got the result of read %d (%v), want that of read %d", name, got, err, g.reads)
+				}
+			}
+			if g.reads != c.reads {
+				t.Errorf("%s: %d reads, want %d", name, g.reads, c.reads)
+			}
+		})
+	}
+}
+
+func TestMemoKeepsNothingAfterAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, failure := newPolledGuest("g1"), errors.New("libvirt has failed")
+		_, err := g.poll()
+		must(t, err)
+		g.modified, g.err = time.Now(), failure
+		for range 2 {
+			if _, err := g.poll(); !errors.Is(err, failure) {
+				t.Errorf("got %v, want %v", err, failure)
+			}
+		}
+		g.modified, g.err = time.Time{}, nil
+		if got, err := g.poll(); got != 4 || err != nil {
+			t.Errorf("got the result of read %d (%v), want a fourth read", got, err)
+		}
+	})
+}
+
+func TestMemosExpireOncePerPeriodAtDifferentTimes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var guests []*polledGuest
+		for i := range 60 {
+			guests = append(guests, newPolledGuest(fmt.Sprint("g", i)))
+		}
+		busySeconds := map[time.Duration]bool{}
+		for elapsed := time.Duration(0); elapsed <= memoPeriod; elapsed += time.Second {
+			for _, g := range guests {
+				before := g.reads
+				if got, _ := g.poll(); got > before && elapsed > 0 {
+					busySeconds[elapsed] = true
+				}
+			}
+			time.Sleep(time.Second)
+		}
+		for _, g := range guests {
+			if g.reads != 2 {
+				t.Errorf("%s was read %d times in one period, want once more than at its start", g.name, g.reads)
+			}
+		}
+		if len(busySeconds) < 10 {
+			t.Errorf("60 guests were read within %d different seconds, want them spread out", len(busySeconds))
+		}
+	})
+}
+
+func TestMemoAlwaysReadsAGuestWithoutAStatusFile(t *testing.T) {
+	var memo Memo[int]
+	for want := 1; want <= 2; want++ {
+		if got, err := memo.Get(nil, "no such guest", func() (int, error) { return want, nil }); got != want || err != nil {
+			t.Errorf("got %d and %v, want %d", got, err, want)
+		}
+	}
+}
+
+func TestReconnectingInvalidatesMemos(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	must(t, err)
+	defer h.Close()
+	events := h.Events(t.Context(), EventReconnected)
+	wait.Notify(h.disconnected)
+	check.Receive(t, events, "the connection is restored")
+	if h.jobEvents.Load() == 0 {
+		t.Error("the events that may have been missed were not counted")
+	}
+}
+
+func TestDiskEventsLeaveOutThoseOfCheckpoints(t *testing.T) {
+	for event, want := range map[string]bool{
+		"BLOCK_IO_ERROR": true, "BLOCK_JOB_CANCELLED": true, "BLOCK_JOB_COMPLETED": true, "BLOCK_JOB_ERROR": true,
+		"BLOCK_JOB_PENDING": true, "JOB_STATUS_CHANGE": false, "STOP": false, "RESUME": false,
+	} {
+		if got := regexp.MustCompile(diskEvents).MatchString(event); got != want {
+			t.Errorf("subscribed to %s: %t, want %t", event, got, want)
+		}
+	}
+}
+
+func TestInspectionsAreSharedUntilTheRevisionChanges(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	must(t, err)
+	defer h.Close()
+	nicsAt := func(r revision) int {
+		info, err := h.inspectAt(t.Context(), "nics", r)
+		must(t, err)
+		return len(info.NICs)
+	}
+	must(t, h.Define(t.Context(), withInterface("")))
+	nicsAt(revision{known: true})
+	must(t, h.Define(t.Context(), regexp.MustCompile(`(?s)<interface.*</interface>`).ReplaceAllString(withInterface(""), "")))
+	if cached, fresh := nicsAt(revision{known: true}), nicsAt(revision{known: true, live: 1}); cached != 1 || fresh != 0 {
+		t.Errorf("got %d interfaces at the same revision and %d at the next, want 1 and 0", cached, fresh)
+	}
+}
