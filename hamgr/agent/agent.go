@@ -18,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
@@ -94,6 +95,12 @@ func (a *Agent) Run(ctx context.Context, host *virt.Host, addOns ...func(context
 	if err := input.Sweep(); err != nil {
 		log.Warn("could not remove an earlier process's keys from the kernel", "err", err)
 	}
+	links, err := hostnet.OpenLinkCache()
+	if err != nil {
+		return err
+	}
+	defer links.Close()
+	a.node.Links = links
 	ln, err := a.node.Endpoint.Listen(transport.Checkpoint)
 	if err != nil {
 		return err

@@ -19,6 +19,19 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return context.Cause(ctx)
 }
 
+// origin is a whole minute, with a reading of the monotonic clock.
+var origin = func(now time.Time) time.Time { return now.Add(now.Truncate(time.Minute).Sub(now)) }(time.Now())
+
+// UntilTick returns the time until the next multiple of interval, on a scale that the whole process shares. The result
+// is positive, and at most interval.
+func UntilTick(interval time.Duration) time.Duration {
+	return interval - (time.Since(origin)%interval+interval)%interval
+}
+
+// Tick sleeps for UntilTick. It is for cheap checks that run for each guest, which then share their wake-ups: waking
+// the process costs more than such a check.
+func Tick(ctx context.Context, interval time.Duration) error { return Sleep(ctx, UntilTick(interval)) }
+
 // Poll calls check until it reports done or fails, and sleeps for interval between the calls. The first call is
 // immediate, and is made even if ctx is already done. Poll returns the error of check, or the cause of ctx.
 func Poll(ctx context.Context, interval time.Duration, check func() (done bool, err error)) error {

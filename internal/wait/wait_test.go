@@ -83,3 +83,18 @@ func TestBackoffDoublesUpToMax(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestTicksShareTheirWakeUps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		for _, step := range []struct{ work, interval, want time.Duration }{
+			{0, 250, 250}, {10, 250, 500}, {0, 200, 600}, {450, 500, 1500},
+		} {
+			time.Sleep(step.work * time.Millisecond)
+			err := Tick(t.Context(), step.interval*time.Millisecond)
+			if got := time.Since(began); got != step.want*time.Millisecond || err != nil {
+				t.Errorf("woke up after %v (%v), want %d ms", got, err, step.want)
+			}
+		}
+	})
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -85,6 +86,9 @@ type Node struct {
 	Notes   *Notes
 	Changes *Changes
 	Libvirt *virt.Host // set once, before any guest is touched
+
+	// Links lists the network devices for the guests' watchers. It is set before any guest is touched, and may be nil.
+	Links *hostnet.LinkCache
 
 	// Storage knows the health of the file systems and volumes with guests' disks.
 	Storage *diskhealth.Monitor

@@ -6,7 +6,7 @@
 //
 //	taps              taps.go, port*.go, replug.go, isolated.go
 //	announcements     announce.go, ownership.go, address*.go, arp.go, multicast.go
-//	bridges           links.go, uplink*.go, openvswitch.go, spanningtree.go
+//	bridges           link*.go, uplink*.go, openvswitch.go, spanningtree.go
 //	testing a bridge  bridgecheck.go, probes.go, filters.go, testport.go
 //	reachability      reach.go, tapmonitor.go, counter.go, blockedport.go
 package hostnet

@@ -16,6 +16,7 @@ import (
 type Reach struct {
 	Guest string
 	NICs  []NIC
+	Links *LinkCache // may be nil
 
 	monitors []*tapMonitor // nil until counting has started
 }
@@ -23,7 +24,7 @@ type Reach struct {
 // Look returns why other hosts cannot reach the guest, with advice, or "" if no problem is known. Call it periodically.
 // disabled has the taps whose link the user has set down.
 func (r *Reach) Look(ctx context.Context, disabled map[string]bool) (string, error) {
-	links, err := listLinks()
+	links, err := r.Links.list()
 	if err != nil {
 		return "", err
 	}

@@ -46,11 +46,18 @@ func replug(n NIC) error {
 type Attachments map[string]int
 
 // Detached returns the interfaces whose taps are in no bridge, and remembers the bridges of the others.
-func (a Attachments) Detached(nics []NIC) (detached []NIC) {
+func (a Attachments) Detached(nics []NIC) (detached []NIC) { return a.DetachedIn(nil, nics) }
+
+// DetachedIn is Detached with a cache, which may be nil.
+func (a Attachments) DetachedIn(cache *LinkCache, nics []NIC) (detached []NIC) {
+	links, _ := cache.list() // A tap that cannot be found is not detached.
 	for _, n := range nics {
-		bridge := indexOf(n.Bridge) // The master of a port of Open vSwitch is not its bridge.
-		switch tap, err := netlink.LinkByName(n.Tap); {
-		case err != nil, n.Bridge == "":
+		bridge := 0 // The master of a port of Open vSwitch is not its bridge.
+		if link := links.named(n.Bridge); link != nil {
+			bridge = link.Attrs().Index
+		}
+		switch tap := links.named(n.Tap); {
+		case tap == nil, n.Bridge == "":
 		case tap.Attrs().MasterIndex == 0:
 			detached = append(detached, n)
 		default:

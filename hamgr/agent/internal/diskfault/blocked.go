@@ -53,7 +53,7 @@ func (g Guest) noteBlockage(ctx context.Context, r requests, drives []Drive) {
 		return unusable && r.pending(ctx, d)
 	}
 	var since time.Time
-	for wait.Sleep(ctx, blockedInterval) == nil {
+	for wait.Tick(ctx, blockedInterval) == nil {
 		switch {
 		case !slices.ContainsFunc(drives, blocks):
 			since = time.Time{}

@@ -118,7 +118,7 @@ func (c *Clock) keepPending(d time.Duration) {
 // Run corrects the clock until ctx ends.
 func (c *Clock) Run(ctx context.Context) {
 	c.began = time.Now()
-	for wait.Sleep(ctx, clockTick) == nil {
+	for wait.Tick(ctx, clockTick) == nil {
 		if c.runs() {
 			c.readDefinition(ctx)
 			c.round(ctx)

@@ -59,7 +59,8 @@ func (c *Connections) Run(ctx context.Context) {
 	c.table = tickle.NewTable(c.node.Connections(c.uuid), time.Now())
 	defer c.closePorts()
 
-	for wait.Sleep(ctx, connectionsInterval) == nil {
+	for pause := wait.Tick; pause(ctx, connectionsInterval) == nil; {
+		pause = wait.Tick
 		o, runs := runsHere(c.node, c.domain)
 		if !runs {
 			continue
@@ -69,6 +70,7 @@ func (c *Connections) Run(ctx context.Context) {
 			c.table.Booted(time.Now())
 		}
 		for _, due := range c.table.Due(time.Now()) {
+			pause = wait.Sleep // The next tickle needs the whole interval.
 			if port := c.ports[due.MAC]; port != nil && c.node.Leased(c.node.Cluster.State()) {
 				_ = port.TickleUnlessTaken(due) // Without the tickle, the client just notices the reboot later.
 			}

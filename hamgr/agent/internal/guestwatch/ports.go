@@ -68,7 +68,7 @@ func NewPorts(n *node.Node, guest string, log *slog.Logger) *Ports {
 func (p *Ports) Run(ctx context.Context) {
 	defer p.setAddresses(nil)
 	var shared []apiv1.SourceAddress
-	for due := (time.Time{}); wait.Sleep(ctx, hostnet.PortInterval) == nil; {
+	for due := (time.Time{}); wait.Tick(ctx, hostnet.PortInterval) == nil; {
 		if p.booted.Swap(false) {
 			p.forget()
 		}
@@ -92,7 +92,7 @@ func (p *Ports) Run(ctx context.Context) {
 
 // replug attaches the guest to bridges that have been recreated. If that keeps failing, Reachability reports it.
 func (p *Ports) replug(ctx context.Context) {
-	if len(p.attachments.Detached(p.nics)) == 0 {
+	if len(p.attachments.DetachedIn(p.node.Links, p.nics)) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)

@@ -110,7 +110,7 @@ func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation
 		}
 		if w.Guest == "" || !slices.Equal(w.NICs, nics) {
 			w.close()
-			w.Reach, w.lastTest = hostnet.Reach{Guest: r.domain, NICs: nics}, time.Now()
+			w.Reach, w.lastTest = hostnet.Reach{Guest: r.domain, NICs: nics, Links: r.node.Links}, time.Now()
 		}
 		w.generation, w.disabled = generation, disabled
 	}

@@ -56,17 +56,23 @@ func newDefinitionWatcher(l *link, changes *Changes, problem *cause, hasDisks bo
 func (w *definitionWatcher) run() {
 	l := w.link
 	for {
-		idle, stop := wait.WithEvents(l.ctx, w.changes.wake)
-		wait.Within(idle, definitionInterval, editInterval, func() bool {
-			return w.changes.pending() || w.edited() || w.firmware.changed()
-		})
-		stop()
+		w.awaitChange()
 		if l.ctx.Err() != nil {
 			return
 		}
 		if err := w.changes.serve(w.update); err != nil && wait.Sleep(l.ctx, time.Second) == nil {
 			l.log.Info("could not send the guest's changes to the backup host; retrying", "err", err)
 		}
+	}
+}
+
+// awaitChange returns when there is something to send, or when the live definition is due to be checked.
+func (w *definitionWatcher) awaitChange() {
+	idle, stop := wait.WithEvents(w.link.ctx, w.changes.wake)
+	defer stop()
+	idle, cancel := context.WithTimeout(idle, definitionInterval)
+	defer cancel()
+	for !w.changes.pending() && !w.edited() && !w.firmware.changed() && wait.Tick(idle, editInterval) == nil {
 	}
 }
 
@@ -89,7 +95,11 @@ func (w *definitionWatcher) update() error {
 	ctx, cancel := context.WithTimeout(l.ctx, changeTimeout)
 	defer cancel()
 	modified, firmware := virt.DefinitionModified(l.info.Name), w.firmware.read()
-	now, err := l.node.Libvirt.Inspect(ctx, l.info.Name)
+	inspect := l.node.Libvirt.InspectCached
+	if w.changes.pending() { // A move does not rely on libvirt's status file.
+		inspect = l.node.Libvirt.Inspect
+	}
+	now, err := inspect(ctx, l.info.Name)
 	if err != nil {
 		return err
 	}

@@ -74,7 +74,7 @@ func (s *Session) diskPauses() *diskPauses {
 }
 
 func (d *diskPauses) watch() {
-	for wait.Sleep(d.link.ctx, diskCheckInterval) == nil {
+	for wait.Tick(d.link.ctx, diskCheckInterval) == nil {
 		d.observe(time.Now(), virt.PauseReason(d.link.policy.Domain) == virt.PausedByDiskError)
 	}
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -55,13 +57,13 @@ func (w *diskWrites) Copy() error {
 // mirror job, because QEMU then stops mirroring before it closes the socket. It also happens when a disk or a network
 // interface is attached, because that would be neither replicated nor buffered.
 func (w *diskWrites) watchCompleteness() {
-	for wait.Sleep(w.ctx, confirmInterval) == nil {
-		err := w.disks.CheckJobs(w.ctx)
+	var complete virt.Memo[struct{}]
+	for wait.Tick(w.ctx, confirmInterval) == nil {
+		_, err := complete.Get(w.node.Libvirt, w.policy.Domain, func() (struct{}, error) {
+			return struct{}{}, w.checkCompleteness()
+		})
 		if w.switching.Load() {
 			return
-		}
-		if !errors.Is(err, diskmirror.ErrStopped) {
-			err = checkDevices(w.link)
 		}
 		incomplete := errors.Is(err, diskmirror.ErrStopped) || errors.Is(err, errDevices)
 		// If QEMU has exited, that is the real cause.
@@ -69,6 +71,15 @@ func (w *diskWrites) watchCompleteness() {
 			w.abort(err)
 		}
 	}
+}
+
+// checkCompleteness returns nil only if both the mirror jobs and the devices are known to be unchanged.
+func (w *diskWrites) checkCompleteness() error {
+	err := w.disks.CheckJobs(w.ctx)
+	if errors.Is(err, diskmirror.ErrStopped) {
+		return err
+	}
+	return cmp.Or(checkDevices(w.link), err)
 }
 
 // Run returns when there are writes to commit, or when the backup host must be asked for a sign of life.

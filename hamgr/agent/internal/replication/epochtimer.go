@@ -51,7 +51,7 @@ func (t *epochTimer) await(ctx context.Context) error {
 		if left <= 0 {
 			break
 		}
-		sent, err := t.awaitOutput(ctx, min(left, interval))
+		sent, err := t.awaitOutput(ctx, min(left, wait.UntilTick(interval)))
 		if sent {
 			t.awaitBatch(ctx)
 		}

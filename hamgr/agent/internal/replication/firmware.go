@@ -33,6 +33,9 @@ func firmwareFilesOf(info virt.Info, log *slog.Logger) firmwareFiles {
 // modificationTimes omits the files that cannot be examined.
 func (f *firmwareFiles) modificationTimes() (times []time.Time) {
 	for _, path := range []string{f.variables, f.tpm} {
+		if path == "" {
+			continue
+		}
 		if stat, err := os.Stat(path); err == nil {
 			times = append(times, stat.ModTime())
 		}
