@@ -12,7 +12,7 @@ import (
 func (a *Agent) follow(ctx context.Context) {
 	first, reinstated := true, uint64(0)
 	a.node.Follow(ctx, a.replicas.Changed(), func(s core.State) time.Duration {
-		a.reconcile(s.Guests(), first || s.RestoredIndex != reinstated)
+		a.reconcile(a.node.View(s).Guests, first || s.RestoredIndex != reinstated)
 		first, reinstated = false, s.RestoredIndex
 		return time.Second
 	})
@@ -25,7 +25,7 @@ func (a *Agent) follow(ctx context.Context) {
 // here.
 func (a *Agent) reconcile(s core.State, adopt bool) {
 	a.traceOrders(s)
-	a.local.NoteOffGuests(a.agreed(), s)
+	a.local.NoteOffGuests(a.agreed(), a.node.View(s).Own)
 	a.reconcileJobs(s, adopt)
 	a.node.Notes.Forget(s)
 	a.replicas.Update(s)
@@ -33,6 +33,7 @@ func (a *Agent) reconcile(s core.State, adopt bool) {
 
 // reconcileJobs starts, updates and ends the guests' jobs, and orders restores. It does no I/O.
 func (a *Agent) reconcileJobs(s core.State, adopt bool) {
+	own := a.node.View(s).Own.Protections
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.told = s
@@ -40,27 +41,34 @@ func (a *Agent) reconcileJobs(s core.State, adopt bool) {
 		a.adoptLeftovers(s)
 	}
 
-	for name, p := range s.Protections {
-		job := a.guests[name]
-		switch {
-		case protocol.Has(a.node.Name, p) && a.replicas.TakeOver(p):
-		case (job == nil || job.Over()) && protocol.Begins(a.node.Name, p, adopt):
-			a.newJob(s, p, adopt).Start(a.ctx)
-		case job != nil && job.UUID != p.UUID: // Another guest has its name now.
-			job.End(s)
-		case job != nil:
-			job.Update(s, p)
-		}
+	for name, p := range own {
+		a.reconcileJob(s, name, p, adopt)
 	}
 
 	for name, job := range a.guests {
-		if _, protected := s.Protections[name]; !protected {
+		_, done := own[name]
+		if p, protected := s.Protections[name]; !protected {
 			job.End(s)
+		} else if !done { // The guest has left this host.
+			a.reconcileJob(s, name, p, adopt)
 		}
 		if job.Over() {
 			delete(a.guests, name)
 			a.publishJobs()
 		}
+	}
+}
+
+// reconcileJob does that for one protection. The caller holds a.mu.
+func (a *Agent) reconcileJob(s core.State, name string, p core.Protection, adopt bool) {
+	switch job := a.guests[name]; {
+	case protocol.Has(a.node.Name, p) && a.replicas.TakeOver(p):
+	case (job == nil || job.Over()) && protocol.Begins(a.node.Name, p, adopt):
+		a.newJob(s, p, adopt).Start(a.ctx)
+	case job != nil && job.UUID != p.UUID: // Another guest has its name now.
+		job.End(s)
+	case job != nil:
+		job.Update(s, p)
 	}
 }
 

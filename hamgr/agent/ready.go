@@ -20,7 +20,7 @@ const inspectTimeout = 5 * time.Second
 func (a *Agent) reportReady(ctx context.Context) {
 	a.node.Follow(ctx, nil, func(s core.State) time.Duration {
 		var all sync.WaitGroup
-		for _, p := range s.Guests().Unreported(a.node.Name) {
+		for _, p := range a.node.View(s).Own.Unreported(a.node.Name) {
 			all.Go(func() {
 				if a.isReady(ctx, p) {
 					// After a failure, the next check proposes the command again.

@@ -62,7 +62,7 @@ func (t *timelines) pass(ctx context.Context, s core.State) error {
 	for _, uuid := range t.node.Releases.UUIDs() {
 		errs = append(errs, t.report(ctx, s, uuid))
 	}
-	for name, p := range s.Protections {
+	for name, p := range t.node.View(s).Own.Protections {
 		if p.MustStopOn(t.node.Name) {
 			errs = append(errs, t.stop(ctx, name, p))
 		}

@@ -113,6 +113,9 @@ type Node struct {
 	// Addresses passes the []apiv1.SourceAddress of a restored guest from its replica to its job, by name.
 	Addresses sync.Map
 
+	viewing sync.Mutex // guards view
+	view    *View      // of the state that was asked for last
+
 	// Reached has the URLs of probes that have answered this host.
 	Reached sync.Map
 

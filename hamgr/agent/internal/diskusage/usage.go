@@ -78,7 +78,7 @@ func (s *survey) ask(ctx context.Context, state core.State) {
 	s.pools.refresh(version{}, func() (map[string]image.Pool, error) { return s.source.pools(ctx) })
 
 	guests, replicas := map[subject]*answer[[]string]{}, map[subject]*answer[[]string]{}
-	for _, p := range state.Guests().Protections {
+	for _, p := range s.node.View(state).Own.Protections {
 		key, now := subject{name: p.Domain, uuid: p.UUID}, version{p.Generation, p.Phase}
 		switch {
 		case hasGuest(s.node.Name, p):

@@ -8,5 +8,5 @@ var changesTask = &kind{failure: "cannot revert local changes without the cluste
 func (r *Reconciler) recordChanges(context.Context) error {
 	r.recording.Lock()
 	defer r.recording.Unlock()
-	return r.node.Changes.Follow(r.node.Name, r.agent.State())
+	return r.node.Changes.Follow(r.node.Name, r.node.View(r.agent.State()).Own)
 }

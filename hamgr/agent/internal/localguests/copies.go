@@ -32,7 +32,7 @@ func (r *Reconciler) startNewCopy(ctx context.Context, name string) {
 	})
 }
 
-// startCopies examines each guest that is or was protected.
+// startCopies examines each guest that is or was protected, if this host has a domain of that name or a part in it.
 func (r *Reconciler) startCopies(ctx context.Context, v view) {
 	start := func(k *kind, name string) {
 		d := v.domains[name]
@@ -45,15 +45,13 @@ func (r *Reconciler) startCopies(ctx context.Context, v view) {
 		})
 	}
 
-	for name, p := range v.state.Protections {
-		if p.Primary == r.node.Name {
-			start(ownCopyTask, name)
-		} else {
+	for _, name := range v.names(v.own) {
+		p, protected := v.state.Protections[name]
+		_, ended := v.state.Ended[name]
+		switch {
+		case protected && p.Primary != r.node.Name:
 			start(foreignCopyTask, name)
-		}
-	}
-	for name := range v.state.Ended {
-		if _, protected := v.state.Protections[name]; !protected {
+		case protected || ended:
 			start(ownCopyTask, name)
 		}
 	}

@@ -95,7 +95,7 @@ func (r *Reconciler) recordDefinition(
 	if !d.Active || memo.recorded == now {
 		return nil
 	}
-	if do, _ := protocol.DefinitionOf(r.node.Name, p.UUID, false, s); do != protocol.NoteIt {
+	if do, _ := protocol.DefinitionOf(r.node.Name, p.UUID, false, narrow(s, name, p.UUID)); do != protocol.NoteIt {
 		return nil
 	}
 
@@ -123,4 +123,13 @@ func (r *Reconciler) cleanUpRecords(ctx context.Context, v view) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// narrow shortens the search for a UUID among all protections of the cluster. Unless the guest has been renamed, the
+// result has only its protection.
+func narrow(s core.State, name, uuid string) core.State {
+	if p := s.Protections[name]; p.UUID == uuid {
+		s.Protections = map[string]core.Protection{name: p}
+	}
+	return s
 }

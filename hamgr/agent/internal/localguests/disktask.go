@@ -2,6 +2,7 @@ package localguests
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
@@ -29,7 +30,10 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 	}
 
 	s := v.state
-	for _, name := range v.names() {
+	maps.DeleteFunc(r.restoringSince, func(name string, _ time.Time) bool {
+		return s.Protections[name].Primary != r.node.Name
+	})
+	for _, name := range v.names(v.own) {
 		d, p := v.domains[name], s.Protections[name]
 		unfinished := !d.Active || p.HasUnflushedDisks()
 		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && unfinished && !r.agent.HasReplica(name)

@@ -108,19 +108,20 @@ func (r *Reconciler) runRounds(ctx context.Context, due <-chan struct{}) {
 // view is what a round knows about all guests. The state is read first, so the rest is at least as recent.
 type view struct {
 	state    core.State
+	own      core.State              // see node.View
 	domains  map[string]virt.Summary // by name
 	isolated map[string]bool         // by UUID
 }
 
-// names returns the sorted names of this host's domains, and of the guests that are or were protected.
-func (v view) names() []string {
+// names returns the sorted names of this host's domains, and of the guests that are or were protected in s.
+func (v view) names(s core.State) []string {
 	names := slices.Collect(maps.Keys(v.domains))
-	names = slices.AppendSeq(names, maps.Keys(v.state.Protections))
-	names = slices.AppendSeq(names, maps.Keys(v.state.Ended))
+	names = slices.AppendSeq(names, maps.Keys(s.Protections))
+	names = slices.AppendSeq(names, maps.Keys(s.Ended))
 	return slices.Compact(slices.Sorted(slices.Values(names)))
 }
 
-// round starts the tasks of all guests. It does not wait for them.
+// round starts the tasks of this host's guests and domains. It does not wait for them.
 func (r *Reconciler) round(ctx context.Context) error {
 	r.tasks.start(ctx, task{kind: changesTask}, r.recordChanges)
 
@@ -128,6 +129,8 @@ func (r *Reconciler) round(ctx context.Context) error {
 	if len(v.state.Protections)+len(v.state.Ended) == 0 {
 		return nil
 	}
+
+	v.own = r.node.View(v.state).Own
 
 	var err error
 	if v.domains, err = r.host.List(ctx); err != nil {

@@ -3,6 +3,7 @@ package localguests
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -363,5 +364,45 @@ func TestGuestIsIdleOnlyWithoutPendingWork(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestRoundsIgnoreTheGuestsOfOtherHosts(t *testing.T) {
+	inWorld(t, func(w *world) {
+		var asked atomic.Int64 // Each task asks for the state.
+		w.edit(func() {
+			w.agent.State = func() core.State {
+				asked.Add(1)
+				return w.State()
+			}
+		})
+		perRound := func() int64 {
+			asked.Store(0)
+			w.pass(diskCheckInterval)
+			return asked.Load()
+		}
+		w.define("own", guest{state: running, job: true})
+		w.protect("own", "h1", core.Protected)
+		alone := perRound()
+
+		for i := range 100 {
+			w.protect(fmt.Sprint("g", i), "h2", core.Protected)
+			w.unprotect(fmt.Sprint("ended", i), core.Ended{Primary: "h2"})
+		}
+		if got := perRound(); got > alone {
+			t.Errorf("the rounds read the state %d times with guests on other hosts, and %d times without", got, alone)
+		}
+	})
+}
+
+func TestNarrowKeepsTheProtectionOfAUUID(t *testing.T) {
+	s := core.State{Protections: map[string]core.Protection{
+		"g1": {Order: core.Order{UUID: "u1"}}, "renamed": {Order: core.Order{UUID: "u2"}},
+	}}
+	if got := narrow(s, "g1", "u1").Protections; len(got) != 1 || got["g1"].UUID != "u1" {
+		t.Errorf("got %v, want only g1", got)
+	}
+	if got := narrow(s, "g1", "u2").Protections; got["renamed"].UUID != "u2" {
+		t.Errorf("got %v, want the renamed guest among them", got)
 	}
 }

@@ -74,11 +74,11 @@ func (r *Reconciler) fateOfDefinition(
 	ctx context.Context, s core.State, name, uuid string,
 ) (protocol.Definition, error) {
 	recorded, made := r.host.IsDefinitionRecorded(uuid)
-	if !recorded || r.mayHaveDiverged(uuid) {
+	if !recorded || r.mayHaveDiverged(name, uuid) {
 		return protocol.LeaveIt, nil
 	}
 
-	switch do, owner := protocol.DefinitionOf(r.node.Name, uuid, made, s); do {
+	switch do, owner := protocol.DefinitionOf(r.node.Name, uuid, made, narrow(s, name, uuid)); do {
 	case protocol.ItsUsers, protocol.RemoveIt:
 		return do, nil
 	case protocol.AskOwner:
@@ -99,11 +99,11 @@ func (r *Reconciler) fateOfDefinition(
 
 // mayHaveDiverged reports whether this host's copy of a guest may have writes that no other copy has. It reads the
 // state last, because a release is pending until the state contains it.
-func (r *Reconciler) mayHaveDiverged(uuid string) bool {
+func (r *Reconciler) mayHaveDiverged(name, uuid string) bool {
 	if r.node.Releases.Pending(uuid) {
 		return true
 	}
-	for _, p := range r.node.Cluster.State().Protections {
+	for _, p := range narrow(r.node.Cluster.State(), name, uuid).Protections {
 		if p.UUID == uuid && slices.Contains(p.Diverged, r.node.Name) {
 			return true
 		}

@@ -28,7 +28,7 @@ type janitor struct {
 func (h *Host) runJanitors() {
 	var warned time.Time
 	h.node.Follow(h.ctx, nil, func(known core.State) time.Duration {
-		if err := h.startRounds(known.Guests()); err != nil && time.Since(warned) > keptEvery {
+		if err := h.startRounds(h.node.View(known).Guests); err != nil && time.Since(warned) > keptEvery {
 			warned = time.Now()
 			h.node.Log.Warn("failed to read disk_dir; copies that cannot be read are kept", "err", err)
 		}
@@ -39,7 +39,7 @@ func (h *Host) runJanitors() {
 // startRounds starts a round for each guest that is lost or should have copies here, unless its last one is running.
 func (h *Host) startRounds(known core.State) error {
 	guests, err := h.node.Disks().Guests(known)
-	for _, p := range known.Protections {
+	for _, p := range h.node.View(known).Own.Protections {
 		if p.Phase == core.Lost || p.Spare.Node == h.node.Name {
 			guests = append(guests, guestOf(p))
 		}

@@ -23,11 +23,12 @@ const (
 // for lack of memory, and a trial that could not run is no reason to give up a replica.
 func (r *replica) runRoutineTrialLoad() error {
 	attempt := func(ctx context.Context) error { return r.host.recordTrial(r.hello.UUID, r.runTrialLoad(ctx)) }
+	own := func() core.State { return r.node.View(r.node.Cluster.State()).Own }
 	for rejected := false; ; {
 		if wait.Sleep(r.stream, r.host.trialDelay(r.hello.UUID)) != nil {
 			return nil
 		}
-		switch err := whileQuiet(r.ctx, r.node.Name, r.node.Cluster.State, attempt); {
+		switch err := whileQuiet(r.ctx, r.node.Name, own, attempt); {
 		case err == nil, errors.Is(err, storage.ErrReplicaEnded):
 			return nil
 		case errors.Is(err, errNotQuiet):
@@ -62,8 +63,8 @@ func (h *Host) recordTrial(uuid string, result error) error {
 
 var errNotQuiet = errors.New("other guests need this host's CPUs and memory first")
 
-// whileQuiet calls work unless a guest is syncing to or from host. It cancels work as soon as any guest gets another
-// host or loses its replica.
+// whileQuiet calls work unless a guest is syncing to or from host. It cancels work as soon as a guest in state gets
+// another host or loses its replica.
 func whileQuiet(ctx context.Context, host string, state func() core.State, work func(context.Context) error) error {
 	before := state().Protections
 	for _, p := range before {
