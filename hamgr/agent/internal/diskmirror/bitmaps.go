@@ -20,6 +20,10 @@ import (
 // missed, and those of up to two earlier intervals.
 const rotateInterval = 10 * time.Second
 
+// idleRotations is the number of rotations after a guest's last write. By then its bitmaps are all empty, so further
+// rotations would gain nothing. The first one may have overlapped with the write.
+const idleRotations = 3
+
 // bitmaps makes QEMU track where the guest writes. The tracking continues without a backup host, and without hamgr.
 //
 // A bitmap is named after a wire.Moment, and covers at least all writes since then. A single bitmap would grow forever,
@@ -40,6 +44,8 @@ type bitmaps struct {
 	pauses  bool // each epoch ends with a checkpoint, which waits for the guest's disk requests
 
 	responding func(context.Context) error // fails while one of the guest's images is stalled; may be nil
+
+	sinceWrite atomic.Int32 // the rotations that have succeeded since an epoch had writes
 
 	due      time.Time   // the time of the next rotation
 	busy     atomic.Bool // a rotation is in progress, and owns the fields below
@@ -87,7 +93,7 @@ func (b *bitmaps) listInherited(ctx context.Context) error {
 // committed rotates the bitmaps in the background, if that is due. The first rotation follows the first commit, because
 // until then the backup host may need the bitmaps of an earlier session.
 func (b *bitmaps) committed(epoch uint64) {
-	if time.Now().Before(b.due) || !b.busy.CompareAndSwap(false, true) {
+	if time.Now().Before(b.due) || b.sinceWrite.Load() >= idleRotations || !b.busy.CompareAndSwap(false, true) {
 		return
 	}
 	b.due = time.Now().Add(rotateInterval)
@@ -132,7 +138,15 @@ func (b *bitmaps) rotate(ctx context.Context) error {
 		b.obsolete = mirror.OnDisks(b.disks, b.name(b.newest))
 	}
 	b.newest = epoch
+	b.sinceWrite.Add(1)
 	return nil
+}
+
+// epochEnded takes the number of an epoch's writes. b may be nil.
+func (b *bitmaps) epochEnded(writes uint64) {
+	if b != nil && writes > 0 {
+		b.sinceWrite.Store(0)
+	}
 }
 
 func (b *bitmaps) name(epoch uint64) string {

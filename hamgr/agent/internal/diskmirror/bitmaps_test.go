@@ -78,6 +78,7 @@ func commitDuring(t *testing.T, b *bitmaps, open, committed uint64) {
 		check.Must(t, err)
 	}
 	b.due = time.Time{}
+	b.epochEnded(1)
 	b.committed(committed)
 	b.wait()
 }
@@ -255,4 +256,25 @@ func TestOnlyAFailedRotationOfALiveSessionIsLogged(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBitmapsRestWhileTheGuestDoesNotWrite(t *testing.T) {
+	b, qemu := newRotation(t, true)
+	m := &Mirror{queue: b.queue, bitmaps: b}
+	commit := func() {
+		epoch := m.Epoch()
+		_, err := m.EndEpoch()
+		check.Must(t, err)
+		b.due = time.Time{}
+		b.committed(epoch)
+		b.wait()
+	}
+	for range 5 {
+		commit()
+	}
+	qemu.expect(t, "hamgr-s-3", "hamgr-s-4")
+
+	b.queue.update(func() { b.queue.batches[len(b.queue.batches)-1].count++ })
+	commit()
+	qemu.expect(t, "hamgr-s-4", "hamgr-s-7")
 }

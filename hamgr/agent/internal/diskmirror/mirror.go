@@ -101,7 +101,9 @@ func (m *Mirror) EndEpoch() (writes uint64, err error) {
 	if err := m.tpm.send(m.queue.put); err != nil {
 		return 0, err
 	}
-	return m.queue.endEpoch()
+	writes, err = m.queue.endEpoch()
+	m.bitmaps.epochEnded(writes)
+	return writes, err
 }
 
 // CheckConnections returns ErrStopped if QEMU has closed the connection of a disk. It does not wait for QEMU.
