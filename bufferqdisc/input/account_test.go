@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // simTap is a tap's queue, with the kernel's counters and what it does not count.
@@ -220,4 +222,19 @@ func TestSeveralQueues(t *testing.T) {
 	look(counters{numbered: 5, read: 4}, 3)
 	now = now.Add(maxAge) // it has vanished
 	look(counters{numbered: 5, read: 4}, 5)
+}
+
+func TestStalledQueueIsExaminedRarely(t *testing.T) {
+	for _, c := range []struct {
+		stalled    bool
+		left, want time.Duration
+	}{
+		{false, time.Second, pollFirst}, {true, time.Second, pollStalled}, {true, time.Millisecond, time.Millisecond},
+		{true, -time.Second, pollFirst},
+	} {
+		a := account{stalled: c.stalled}
+		if got := a.nextLook(&wait.Backoff{Min: pollFirst, Max: pollMost}, c.left); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
 }

@@ -20,6 +20,9 @@ const (
 	// The wait between two looks at the queue begins with pollFirst, and doubles up to pollMost.
 	pollFirst = 50 * time.Microsecond
 	pollMost  = time.Millisecond
+	// pollStalled is the wait for a guest that has stopped reading, such as one in its firmware. Each broadcast would
+	// otherwise cost hundreds of looks.
+	pollStalled = 25 * time.Millisecond
 
 	forwardRounds = 8
 )

@@ -165,9 +165,17 @@ func (s *source) awaitTaken(h *rtnl.Handle, end deadline) error {
 		if end.over() {
 			return fmt.Errorf("%w: %s", ErrQueued, s.tap.Name)
 		}
-		wait.Precisely(backoff.Next())
+		wait.Precisely(s.account.nextLook(&backoff, time.Until(end.at)))
 	}
 	return nil
+}
+
+// nextLook returns the wait until the queue is examined again. left is the time until the deadline.
+func (a *account) nextLook(backoff *wait.Backoff, left time.Duration) time.Duration {
+	if a.stalled {
+		return max(pollFirst, min(pollStalled, left))
+	}
+	return backoff.Next()
 }
 
 // forward sends held packets on to the guest, up to a number. More may be held than the tap's queue has
