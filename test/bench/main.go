@@ -29,7 +29,7 @@ import (
 // sections are all there are, in the order in which they run.
 var sections = []section{
 	overhead, sustained, largeGuest, failover, decision, uploadRecovery, hosts, idleGuests, density, scale, annexes, backups,
-	reprotect, plannedDrains, crowdedDrain, outages,
+	idleDaemons, reprotect, plannedDrains, crowdedDrain, outages,
 }
 
 func main() {

@@ -43,6 +43,18 @@ func (b *Bed) StartCrowd(ctx context.Context, host string, n int) (*Crowd, error
 	return c, c.each(func(g image.Guest) error { return b.Start(ctx, host, g) })
 }
 
+// StartBareCrowd starts n guests without an operating system on a host. Each has a small disk and a network interface.
+func (b *Bed) StartBareCrowd(ctx context.Context, host string, n int) (*Crowd, error) {
+	c := &Crowd{Bed: b}
+	for i := range n {
+		c.Guests = append(c.Guests, image.Guest{
+			Name: fmt.Sprint("c", i+1), Bare: true, MemoryMiB: image.EchoMiB,
+			MAC: fmt.Sprintf("52:54:00:78:01:%02x", 110+i), Disks: []image.Disk{{SizeMiB: 16, Idle: true}},
+		})
+	}
+	return c, c.each(func(g image.Guest) error { return b.Start(ctx, host, g) })
+}
+
 func address(g image.Guest) string { return strings.TrimSuffix(g.IP, "/24") }
 
 // each does something for every guest, a few at a time.

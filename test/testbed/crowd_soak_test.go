@@ -4,10 +4,13 @@ package testbed
 
 import (
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
 )
 
 // TestManyGuestsOfOneHost: all guests of a host have the same backup, and the host dies. There are more of them
@@ -41,5 +44,47 @@ func TestManyGuestsOfOneHost(t *testing.T) {
 	err = c.Await(ctx, "h2", "all protected again", func(p apiv1.ProtectionStatus) bool { return p.Phase == core.Protected })
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// A host with ten guests in restart mode loses power. Its backup host boots all of them, and all get a replica again.
+// The log shows when the boots were complete, and how long libvirt alone takes to start as many guests.
+func TestBareGuestsOfOneHostBootAndGetReplicas(t *testing.T) {
+	const guests = 10
+	b := own(t, Options{Hosts: 3, Config: slowHosts}, 3)
+	ctx := t.Context()
+	c, err := b.StartBareCrowd(ctx, "h1", guests)
+	must(t, err)
+	must(t, c.each(func(g image.Guest) error {
+		_, err := b.Host("h1").Exec(ctx, "virsh", "destroy", g.Name)
+		return err
+	}))
+	began := time.Now()
+	must(t, c.each(func(g image.Guest) error { return b.boot(ctx, "h1", g) }))
+	t.Logf("libvirt alone starts the guests in %d ms", time.Since(began).Milliseconds())
+	must(t, c.Protect(ctx, "h1", "--mode", "restart", "--backup", "h2"))
+
+	off, err := b.Host("h1").PowerOff()
+	must(t, err)
+	must(t, c.Await(ctx, "h2", "all protected again", func(p apiv1.ProtectionStatus) bool {
+		return p.Phase == core.Protected && p.Primary == "h2" && p.Backup == "h3"
+	}))
+	events, err := c.Events(ctx, "h2")
+	must(t, err)
+	after := map[core.Kind][]float64{}
+	for _, e := range events {
+		if e.Time.After(off) {
+			after[e.Kind] = append(after[e.Kind], ms(e.Time.Sub(off)))
+		}
+	}
+	t.Logf("decided after %.0f ms; booted after %.0f ms; protected after %.0f ms",
+		after[core.FailOver], after[core.Restored], after[core.Synced])
+	if len(after[core.FailOver]) != guests || len(after[core.Restored]) != guests {
+		t.Errorf("%d failovers and %d boots, want %d each", len(after[core.FailOver]), len(after[core.Restored]), guests)
+	}
+	running, err := b.Host("h2").Exec(ctx, "virsh", "list", "--name", "--state-running")
+	must(t, err)
+	if got := len(strings.Fields(running)); got != guests {
+		t.Errorf("h2 runs %d guests, want %d: %s", got, guests, running)
 	}
 }

@@ -92,7 +92,7 @@ func (b *Bed) Start(ctx context.Context, host string, g image.Guest) error {
 
 // boot starts a defined guest, and waits until it responds.
 func (b *Bed) boot(ctx context.Context, host string, g image.Guest) error {
-	if _, err := b.Host(host).Exec(ctx, "virsh", "-q", "start", g.Name); err != nil {
+	if _, err := b.Host(host).Exec(ctx, "virsh", "-q", "start", g.Name); err != nil || g.Bare {
 		return err
 	}
 	return b.WaitPing(ctx, addressOf(g))

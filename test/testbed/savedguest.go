@@ -55,7 +55,7 @@ func (b *Bed) restores(g image.Guest) bool {
 	}
 	// libvirt would give the new definition other MAC addresses than the saved guest has.
 	randomMAC := g.MAC == "" || slices.ContainsFunc(g.NICs, func(n image.NIC) bool { return n.MAC == "" })
-	ownPrograms := g.Echo || g.KernelPath != "" || g.InitrdPath != "" || g.Emulator != ""
+	ownPrograms := g.Echo || g.Bare || g.KernelPath != "" || g.InitrdPath != "" || g.Emulator != ""
 	specialDisk := slices.ContainsFunc(g.Disks, func(d image.Disk) bool {
 		return d.Source != nil || d.SizeMiB > savedMaxMiB || strings.HasPrefix(d.File, "/dev/")
 	})

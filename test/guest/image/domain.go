@@ -45,6 +45,7 @@ type Guest struct {
 	Sleeps               bool // it can be suspended to its memory (S3)
 	Unmigratable         bool // it has a USB sound card, which QEMU cannot migrate
 	Echo                 bool // it only answers pings, at 10.78.0.N where its MAC ends in N, and boots at once: Dir has what BuildEcho has made
+	Bare                 bool // it has no operating system, and idles in its BIOS
 
 	// ModernVirtio gives the guest virtio 1.0, as libvirt does. By default it has virtio 0.9, whose checkpoints are
 	// much cheaper. A test of hamgr tune needs this, because the default adds arguments for QEMU.
@@ -108,6 +109,9 @@ func DomainXML(g Guest) (string, error) {
 			d.Devices.Interfaces[i].Model.Type, d.Devices.Interfaces[i].Driver = "e1000", nil
 		}
 	}
+	if g.Bare {
+		d.OS.Kernel, d.OS.Initrd, d.OS.Cmdline = "", "", ""
+	}
 	if g.Cell {
 		d.CPU = &libvirtxml.DomainCPU{Numa: &libvirtxml.DomainNuma{Cell: []libvirtxml.DomainCell{{ID: new(uint), CPUs: "0", Memory: g.MemoryMiB, Unit: "MiB"}}}}
 	}
@@ -167,7 +171,7 @@ func (g Guest) check() error {
 	if g.Type != "" && g.Type != "qemu" && g.Type != "kvm" {
 		return fmt.Errorf("type %q: want qemu or kvm", g.Type)
 	}
-	if g.MemoryMiB < minMemoryMiB && !g.Echo {
+	if g.MemoryMiB < minMemoryMiB && !g.Echo && !g.Bare {
 		return fmt.Errorf("%d MiB of memory: want at least %d", g.MemoryMiB, minMemoryMiB)
 	}
 	if g.Dir == "" && (g.KernelPath == "" || g.InitrdPath == "") {

@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/testbed"
+)
+
+// idleDaemons compares what the daemons spend on an idle guest with the release, in each mode.
+var idleDaemons = section{name: "idle-daemons", limit: time.Hour, run: measureIdleDaemons}
+
+const (
+	bareGuests = 10
+	// bareTime is the duration of one measurement.
+	bareTime = 20 * time.Second
+)
+
+// daemonUsage is what the daemons of a lab use.
+type daemonUsage struct {
+	percent     float64 // of one core, for hamgr and libvirtd on all hosts
+	descriptors float64 // of hamgr on h1
+}
+
+func measureIdleDaemons(ctx context.Context, r *run) error {
+	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) {
+		r.say("%s: %d guests without an operating system", v.name, bareGuests+1)
+		options := testbed.Options{Hosts: 3, Out: filepath.Join(r.out, v.name), Program: program, Progress: io.Discard}
+		bed, err := testbed.Up(ctx, options)
+		if err != nil {
+			return nil, err
+		}
+		defer bed.Down()
+		if err := bed.WaitCluster(ctx); err != nil {
+			return nil, err
+		}
+		crowd, err := bed.StartBareCrowd(ctx, "h1", bareGuests+1)
+		if err != nil {
+			return nil, err
+		}
+		return r.idleCosts(ctx, crowd)
+	})
+}
+
+// idleCosts measures the daemons without a protected guest, with one, and with bareGuests more in each mode. The first
+// guest triples the rate of the heartbeats, which further guests leave as it is.
+func (r *run) idleCosts(ctx context.Context, all *testbed.Crowd) (costs []cost, err error) {
+	none, err := r.daemonUsage(ctx, all.Bed, "no protected guest", bareTime/2)
+	if err != nil {
+		return nil, err
+	}
+	first := &testbed.Crowd{Bed: all.Bed, Guests: all.Guests[:1]}
+	if err := errors.Join(first.Protect(ctx, "h1", "--backup", "h2", "--mode", "restart"), wait.Sleep(ctx, time.Second)); err != nil {
+		return nil, err
+	}
+	one, err := r.daemonUsage(ctx, all.Bed, "one guest", bareTime)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, mode := range []core.Mode{core.ModeRestart, core.Buffer} {
+		if err := protectOthers(ctx, all, mode); err != nil {
+			return nil, err
+		}
+		with, err := r.daemonUsage(ctx, all.Bed, fmt.Sprintf("%d more in %s mode", bareGuests, mode), bareTime)
+		if err != nil {
+			return nil, err
+		}
+		const cpu = "CPU time of hamgr and libvirtd on three hosts, in percent of one core, "
+		name, further := "idle_"+string(mode), fmt.Sprintf("for each of %d further guests in %s mode", bareGuests, mode)
+		costs = append(costs, cost{
+			name: name + "_cpu", unit: "%", how: cpu + further, value: (with.percent - one.percent) / bareGuests,
+		}, cost{
+			name: name + "_cpu_with_heartbeats", unit: "%", value: (with.percent - none.percent) / (bareGuests + 1),
+			how: cpu + "minus that without protected guests, divided by the number of guests",
+		}, cost{
+			name: name + "_descriptors", how: "open descriptors of the primary's daemon " + further,
+			value: (with.descriptors - one.descriptors) / bareGuests,
+		})
+	}
+	return costs, nil
+}
+
+// protectOthers protects all guests but the first in a mode, and waits until the work of their initial syncs is over.
+func protectOthers(ctx context.Context, all *testbed.Crowd, mode core.Mode) error {
+	var protecting errgroup.Group
+	for _, g := range all.Guests[1:] {
+		protecting.Go(func() error {
+			if mode == core.Buffer {
+				if _, err := all.Tell(ctx, "h1", "unprotect", g.Name); err != nil {
+					return err
+				}
+			}
+			_, err := all.Bed.Protect(ctx, "h1", g.Name, "--backup", "h2", "--mode", string(mode))
+			return err
+		})
+	}
+	if err := protecting.Wait(); err != nil {
+		return err
+	}
+	if mode == core.Buffer { // A trial load that never ends would only add to the cost.
+		wait.Within(ctx, time.Minute, time.Second, func() bool {
+			log, _ := all.DaemonLog("h2")
+			return strings.Count(log, "has passed a trial load") >= bareGuests
+		})
+	}
+	return wait.Sleep(ctx, idleRest)
+}
+
+func (r *run) daemonUsage(ctx context.Context, bed *testbed.Bed, when string, d time.Duration) (u daemonUsage, err error) {
+	used := func() map[string]float64 {
+		ms := map[string]float64{}
+		for _, program := range []string{"hamgr", "libvirtd"} {
+			for _, name := range bed.Nodes() {
+				t, e := processorTime(ctx, bed.Host(name), program)
+				ms[program], err = ms[program]+t, errors.Join(err, e)
+			}
+		}
+		return ms
+	}
+	from, before := time.Now(), used()
+	err = errors.Join(err, wait.Sleep(ctx, d))
+	took := float64(time.Since(from).Milliseconds())
+	after := used()
+	if err != nil {
+		return u, err
+	}
+	hamgr, libvirtd := 100*(after["hamgr"]-before["hamgr"])/took, 100*(after["libvirtd"]-before["libvirtd"])/took
+	u.percent = hamgr + libvirtd
+
+	count, err := bed.Run(ctx, "h1", "ls /proc/$(pgrep -ox hamgr)/fd | wc -l")
+	if err == nil {
+		_, err = fmt.Sscan(count, &u.descriptors)
+	}
+	r.say("  %s: hamgr %.1f%%, libvirtd %.1f%% of a core; %.0f descriptors", when, hamgr, libvirtd, u.descriptors)
+	return u, err
+}
