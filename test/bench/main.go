@@ -22,12 +22,14 @@ import (
 	"syscall"
 
 	"github.com/hamgr/hamgr/test/bench/annex"
+	"github.com/hamgr/hamgr/test/internal/site"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // sections are all there are, in the order in which they run.
 var sections = []section{
+	sites,
 	overhead, sustained, largeGuest, failover, decision, uploadRecovery, hosts, idleGuests, density, scale, annexes, backups,
 	idleDaemons, reprotect, plannedDrains, crowdedDrain, outages,
 }
@@ -35,6 +37,7 @@ var sections = []section{
 func main() {
 	lab.Init()
 	annex.Init()
+	site.Init()
 	only := flag.String("only", "", "sections, separated by commas (default: all): "+strings.Join(names(), ", "))
 	out := flag.String("out", "out/bench", "directory for results and logs")
 	flag.Parse()

@@ -41,6 +41,7 @@ var platforms = []string{"12", "13", "13-backports", "testing", "qemu-update", "
 
 // benchmarks are the sections of test/bench.
 var benchmarks = []string{
+	"site",
 	"overhead", "sustained", "large", "failover", "decision", "upload", "hosts", "idle", "density", "scale", "annex",
 	"backup", "reprotect", "drain", "drain-many", "outage",
 }

@@ -1,0 +1,161 @@
+package site
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime/pprof"
+	"time"
+
+	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/cluster"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/hamgr/serve"
+)
+
+const (
+	// nodeVariable contains a node's spec in its process.
+	nodeVariable = "HAMGR_SITE_NODE"
+	version      = "site"
+)
+
+// spec describes one process of a site.
+type spec struct {
+	Root     string // has a directory for each host
+	Receiver string // the URL for alarms
+	Patience time.Duration
+	Host     int
+	StandIns []int
+}
+
+func (z spec) config(host int) config.Config {
+	c, dir := config.Default(), filepath.Join(z.Root, Host(host))
+	c.Node, c.Addr, c.DataDir, c.RunDir, c.DiskDir = Host(host), address(host), dir, dir, dir
+	c.Identity, c.Socket, c.Managers = filepath.Join(dir, "identity"), filepath.Join(dir, apiSocket), map[string]string{}
+	for i := range managers {
+		c.Managers[Host(i)] = address(i)
+	}
+	h := &c.Heartbeat
+	h.MinTimeout, c.ElectionTimeout = max(h.MinTimeout, z.Patience), max(c.ElectionTimeout, z.Patience)
+	h.Interval, h.Timeout = max(h.Interval, z.Patience/100), max(h.Timeout, z.Patience/50)
+	c.Alarms = []config.Receiver{{Type: "webhook", URL: z.Receiver}}
+	return c
+}
+
+// Init must be called first by a program that starts a site, because the nodes are copies of that program. In such a
+// copy, it runs the node until the parent has gone, and does not return.
+func Init() {
+	text := os.Getenv(nodeVariable)
+	if text == "" {
+		return
+	}
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin) // An error also means that the parent has gone.
+		os.Exit(0)
+	}()
+
+	r := &role{agents: map[string]*agent{}}
+	err := json.Unmarshal([]byte(text), &r.spec)
+	if err == nil {
+		err = serve.Run(context.Background(), r.config(r.Host), version, r)
+	}
+	fmt.Fprintln(os.Stderr, "the node has stopped:", err)
+	os.Exit(1)
+}
+
+// role is the serve.Role of a host with a fake agent.
+type role struct {
+	spec
+	node   *serve.Node
+	agents map[string]*agent // its own and those of the stand-ins
+}
+
+func (*role) Register(*cluster.Config) {}
+
+func (*role) Watch(d *detector.Config, _ serve.Parts) { d.MemoryFree = memoryFree }
+
+func memoryFree() uint64 { return freeMemory }
+
+func (r *role) Start(n *serve.Node, run serve.Parts) (hosts.Host, error) {
+	own := &agent{name: n.Config.Node, node: n, propose: n.Propose}
+	r.node, r.agents[own.name] = n, own
+	var standIns []*standIn
+	for _, host := range r.StandIns {
+		s, err := openStandIn(n, r.config(host))
+		if err != nil {
+			return hosts.Host{}, err
+		}
+		standIns, r.agents[s.name] = append(standIns, s), s.agent
+	}
+	for _, s := range standIns { // The heartbeats of the first would have slowed the opening of the others.
+		run("heartbeats of "+s.name, s.heartbeats.Run)
+	}
+
+	run("agents", func(ctx context.Context) error {
+		if err := n.Join(ctx); err != nil {
+			return err
+		}
+		for _, a := range r.agents {
+			run("parts of "+a.name, func(ctx context.Context) error { a.reportParts(ctx); return nil })
+		}
+		obey(ctx, n, r.agents)
+		return nil
+	})
+	return hosts.Local(own, n.Network), r.serveControl()
+}
+
+// summary is what a process reports on its control socket.
+type summary struct {
+	Index       uint64
+	Unprotected int            // the number of guests without a complete replica
+	Copies      map[string]int // the number of guests and replicas on each host
+
+	Checks, Snapshots int64 // of the process's agents
+}
+
+// serveControl answers the parent's requests until the process exits.
+func (r *role) serveControl() error {
+	ln, err := net.Listen("unix", filepath.Join(r.node.Config.RunDir, controlSocket))
+	if err != nil {
+		return err
+	}
+	m := http.NewServeMux()
+	m.HandleFunc("/summary", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(r.summarize()) // The parent notices an incomplete response.
+	})
+	m.HandleFunc("/profile", func(w http.ResponseWriter, q *http.Request) { // It lasts until the request's body ends.
+		_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 supports it.
+		if err := pprof.StartCPUProfile(w); err != nil {
+			http.Error(w, err.Error(), http.StatusConflict)
+			return
+		}
+		_, _ = io.Copy(io.Discard, q.Body)
+		pprof.StopCPUProfile()
+	})
+	go http.Serve(ln, m) //nolint:errcheck // The listener is never closed.
+	return nil
+}
+
+func (r *role) summarize() summary {
+	s := r.node.State()
+	sum := summary{Index: s.Index, Copies: map[string]int{}}
+	for _, p := range s.Protections {
+		sum.Copies[p.Primary]++
+		sum.Copies[p.Backup]++
+		if p.Phase != core.Protected {
+			sum.Unprotected++
+		}
+	}
+	for _, a := range r.agents {
+		sum.Checks += a.checks.Load()
+		sum.Snapshots += a.snapshots.Load()
+	}
+	return sum
+}
