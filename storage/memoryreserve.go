@@ -23,6 +23,7 @@ func (r *Replica) Reserve(ctx context.Context) error {
 			length := min(reserveStep, b.Size-done)
 			err := r.allocate(block, done, length)
 			done += length
+			r.reserved(length)
 			return done == b.Size, err
 		})
 		if err != nil {

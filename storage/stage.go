@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -18,7 +19,8 @@ const (
 	chunkSize = 1 << 20
 	// minChunks is the number of chunks that a stage keeps however small its checkpoints are.
 	minChunks = 8
-	// A stage that is larger than smallStage leaves hostReserve bytes of the host's memory free.
+	// Every replica may stage smallStage bytes, because an eighth of a small guest's memory would throttle its ordinary
+	// work. A larger stage leaves hostReserve bytes of the host's memory free.
 	smallStage, hostReserve = 32 << 20, 64 << 20
 )
 
@@ -33,20 +35,67 @@ type stage struct {
 
 	expanded []byte // the records of the latest frame, whose memory is reused for the next
 
-	size  uint64                 // the capacity of all chunks
-	share uint64                 // the size that needs no loan
-	free  func() (uint64, error) // see Replica.BorrowFrom; nil: loans have no limit
+	size  uint64 // the capacity of all chunks
+	share uint64 // an eighth of the guest's memory, which limits the chunks that are kept for reuse
+
+	lender     *Lender // nil: loans have no limit
+	allowance  uint64  // the size that needs no loan
+	unreserved uint64  // the part of the guest's memory that Replica.Reserve has yet to allocate
+	promised   uint64  // this replica's part of lender.promised
 }
 
-// BorrowFrom limits the memory in which checkpoints are staged. A replica may use an eighth of its guest's memory. It
-// borrows the rest until the commit, but never more than the number of bytes that free returns. Loans reduce the host's
+// StageAllowance returns how much memory admission counts for the checkpoints of a guest, beside the guest's own.
+func StageAllowance(memory uint64) uint64 { return max(memory/stageShare, smallStage) }
+
+// Lender lends a host's free memory to its replicas, apart from what admission has counted for any of them.
+type Lender struct {
+	// Free returns the host's free memory in bytes.
+	Free func() (uint64, error)
+
+	promised atomic.Uint64 // bytes that admission has counted, and that are not allocated yet
+}
+
+// BorrowFrom limits the memory in which checkpoints are staged, and must precede Reserve. A replica may use its
+// StageAllowance. It borrows the rest until the commit, but never more than the lender has left. Loans reduce the host's
 // free memory, so one replica gets at most half of it, and the next one half of the remainder.
 //
-// Nobody sets that eighth aside, so a large stage does not get it if the host is about to run out of memory.
-func (r *Replica) BorrowFrom(free func() (uint64, error)) {
+// Other programs can still take that allowance, so a large stage does not get it if the host is about to run out of
+// memory.
+func (r *Replica) BorrowFrom(l *Lender) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stage.free = free
+	s, counted := &r.stage, uint64(0)
+	for i, b := range r.layout.Blocks {
+		s.unreserved += b.Size
+		if !r.images[i].huge { // Admission counts nothing for huge pages.
+			counted += b.Size
+		}
+	}
+	s.lender, s.allowance = l, StageAllowance(counted)
+	s.updatePromise()
+}
+
+// reserved records that Reserve has allocated a part of the guest's memory.
+func (r *Replica) reserved(bytes uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.stage.unreserved -= min(bytes, r.stage.unreserved)
+	r.stage.updatePromise()
+}
+
+// updatePromise tells the lender how much more memory the replica may allocate without a loan.
+func (s *stage) updatePromise() {
+	if s.lender != nil {
+		promised := s.unreserved + s.allowance - min(s.size, s.allowance)
+		s.lender.promised.Add(promised - s.promised) // This wraps around for a decrease.
+		s.promised = promised
+	}
+}
+
+// close frees all chunks, and gives up the replica's claim to memory.
+func (s *stage) close() {
+	s.allowance, s.unreserved = 0, 0
+	s.keep(0)
 }
 
 func (s *stage) reset(epoch uint64) {
@@ -68,23 +117,32 @@ func (s *stage) add(records []byte) error {
 	return nil
 }
 
-// grow allocates a chunk. A failed measurement of the free memory is no reason to give up the replica.
+// fits reports whether the host can spare the memory for a stage of this size. A failed measurement of the free memory
+// is no reason to give up the replica.
+func (s *stage) fits(size uint64) bool {
+	if size <= smallStage || s.lender == nil {
+		return true
+	}
+	need := uint64(hostReserve)
+	if size > s.allowance {
+		need = max(need, size-s.allowance) + s.lender.promised.Load()
+	}
+	free, err := s.lender.Free()
+	return err != nil || need <= free
+}
+
+// grow allocates a chunk.
 func (s *stage) grow(bytes int) error {
 	size := s.size + uint64(bytes)
-	need := size - min(size, s.share)
-	if size > smallStage {
-		need = max(need, hostReserve)
-	}
-	if need > 0 && s.free != nil {
-		if free, err := s.free(); err == nil && need > free {
-			return ErrTooLarge
-		}
+	if !s.fits(size) {
+		return ErrTooLarge
 	}
 	chunk, err := unix.Mmap(-1, 0, bytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_POPULATE)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrTooLarge, err)
 	}
 	s.chunks, s.size = append(s.chunks, chunk), size
+	s.updatePromise()
 	return nil
 }
 
@@ -105,4 +163,5 @@ func (s *stage) keep(size uint64) {
 		_ = unix.Munmap(chunk[:cap(chunk)]) // It fails only for memory that Mmap has not returned.
 		s.chunks, s.size = slices.Delete(s.chunks, last, last+1), s.size-uint64(cap(chunk))
 	}
+	s.updatePromise()
 }

@@ -66,31 +66,90 @@ func TestCheckpointStaysWithinTheReplicasAllowance(t *testing.T) {
 	}
 }
 
+// borrower returns a replica of a small guest, whose memory is reserved.
+func borrower(t *testing.T, l *Lender) *Replica {
+	r := openInMemory(t, tmpfsFile(t, 1), mib)
+	r.BorrowFrom(l)
+	check.Must(t, r.Reserve(t.Context()))
+	return r
+}
+
+// commitRepeated commits an epoch of the given size, which sets the first page to a value again and again.
+func commitRepeated(r *Replica, size uint64, value byte) error {
+	epoch, _ := r.Committed()
+	err, pages := r.Begin(7, epoch+1), uint64(0)
+	frame := bytes.Repeat(append(make([]byte, 16), bytes.Repeat([]byte{value}, wire.PageSize)...), 15)
+	for ; pages < size/wire.PageSize && err == nil; pages += 15 {
+		err = r.AddPages(frame)
+	}
+	if err != nil {
+		return err
+	}
+	r.SetDeviceState([]byte{1})
+	return r.Commit(7, epoch+1, pages)
+}
+
 func TestCheckpointBorrowsAtMostHalfOfTheFreeMemory(t *testing.T) {
-	const memory, share = 32 * mib, 4 * mib
+	const allowance = smallStage
 	for name, c := range map[string]struct {
 		free, dirty uint64
 		unknown     error
 		want        error
 	}{
-		"its own share on a full host": {free: 0, dirty: share - mib/2},
-		"more on a full host":          {free: 0, dirty: share + mib/2, want: ErrTooLarge},
-		"less than half":               {free: 20 * mib, dirty: share + 8*mib},
-		"more than half":               {free: 20 * mib, dirty: share + 11*mib, want: ErrTooLarge},
-		"free memory unknown":          {unknown: unix.EIO, dirty: memory},
+		"its allowance on a full host": {free: 0, dirty: allowance - mib},
+		"more on a full host":          {free: 0, dirty: allowance + mib, want: ErrTooLarge},
+		"less than half":               {free: 150 * mib, dirty: allowance + 70*mib},
+		"more than half":               {free: 150 * mib, dirty: allowance + 80*mib, want: ErrTooLarge},
+		"free memory unknown":          {unknown: unix.EIO, dirty: allowance + mib},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := openInMemory(t, tmpfsFile(t, 1), memory)
-			r.BorrowFrom(func() (uint64, error) { return c.free - min(c.free, r.stage.size-share), c.unknown })
-			check.Must(t, commitData(r, mib, 15, 1))
-			if err := commitData(r, c.dirty, 15, 2); !errors.Is(err, c.want) || r.stage.size > share {
+			var r *Replica
+			r = borrower(t, &Lender{Free: func() (uint64, error) { return c.free - min(c.free, r.stage.size-allowance), c.unknown }})
+			check.Must(t, commitRepeated(r, mib, 1))
+			if err := commitRepeated(r, c.dirty, 2); !errors.Is(err, c.want) || r.stage.size > chunkSize {
 				t.Fatalf("got %v and a stage of %d bytes, want %v and the loan returned", err, r.stage.size, c.want)
 			}
 			if c.want != nil {
 				check.Must(t, r.Freeze(8))
-				wantData(t, r, mib, 1)
+				wantData(t, r, wire.PageSize, 1)
 			}
 		})
+	}
+}
+
+func TestLoanTakesNothingThatAdmissionHasCounted(t *testing.T) {
+	l := &Lender{Free: func() (uint64, error) { return hostReserve + smallStage + 8*mib, nil }}
+	r := borrower(t, l)
+	wantLoan := func(when string, want error) {
+		t.Helper()
+		if err := commitRepeated(r, smallStage+mib, 1); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", when, err, want)
+		}
+	}
+
+	other := openInMemory(t, tmpfsFile(t, 1), 16*mib)
+	other.BorrowFrom(l)
+	wantLoan("before another replica has reserved its memory", ErrTooLarge)
+	check.Must(t, other.Reserve(t.Context()))
+	wantLoan("beside one allowance", nil)
+	third := borrower(t, l)
+	wantLoan("beside two allowances", ErrTooLarge)
+	check.Must(t, third.Discard())
+	wantLoan("after a replica has gone", nil)
+
+	check.Must(t, errors.Join(r.Discard(), other.Discard()))
+	if got := l.promised.Load(); got != 0 {
+		t.Errorf("got %d promised bytes without replicas, want none", got)
+	}
+}
+
+func TestHugePagesHaveOnlyTheSmallestAllowance(t *testing.T) {
+	for huge, want := range map[bool]uint64{false: 64 * mib, true: smallStage} {
+		r := openInMemory(t, tmpfsFile(t, 1), 512*mib)
+		r.images[0].huge = huge
+		if r.BorrowFrom(&Lender{}); r.stage.allowance>>20 != want>>20 {
+			t.Errorf("huge pages: %t: got an allowance of %d bytes, want %d", huge, r.stage.allowance, want)
+		}
 	}
 }
 
@@ -125,7 +184,7 @@ func TestLargeStageIsFreed(t *testing.T) {
 	}
 }
 
-// Admission counts no share for a guest in huge pages, and does not set aside the shares of earlier replicas.
+// Admission does not set aside the allowances of earlier replicas, and other programs can take them too.
 func TestShareDoesNotTakeTheHostsLastMemory(t *testing.T) {
 	const memory, dirty = 512 * mib, 40 * mib
 	for name, c := range map[string]struct {
@@ -137,7 +196,7 @@ func TestShareDoesNotTakeTheHostsLastMemory(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := openInMemory(t, tmpfsFile(t, 1), memory)
-			r.BorrowFrom(func() (uint64, error) { return c.free - min(c.free, r.stage.size), nil })
+			r.BorrowFrom(&Lender{Free: func() (uint64, error) { return c.free - min(c.free, r.stage.size), nil }})
 			check.Must(t, commitData(r, 20*mib, 15, 1))
 			if err := commitData(r, dirty, 15, 2); !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)

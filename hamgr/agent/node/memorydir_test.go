@@ -34,3 +34,12 @@ func TestWhichMemoryDirsAreUsed(t *testing.T) {
 		}
 	}
 }
+
+func TestAdmissionCountsTheAllowanceForCheckpoints(t *testing.T) {
+	var n Node
+	for memory, need := range map[uint64]uint64{128 << 20: 160 << 20, 8 << 30: 9 << 30} {
+		if fits, lacks := n.checkReplicaFits(memory, need), n.checkReplicaFits(memory, need-1); fits != nil || lacks == nil {
+			t.Errorf("%d MiB: got %v and %v, want it to need %d MiB", memory>>20, fits, lacks, need>>20)
+		}
+	}
+}

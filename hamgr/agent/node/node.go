@@ -29,6 +29,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -211,10 +212,18 @@ func (n *Node) CheckMemory(need uint64) error {
 		return fmt.Errorf("memory_dir: %w", err)
 	}
 	free, err := FreeMemory()
-	if err == nil && need > free {
-		err = &wire.RefusedError{Code: wire.CodeNoMemory, Text: fmt.Sprintf("the replica needs %d MiB of memory, %s has %d MiB available", (need+need/8)>>20, n.Name, (free+free/8)>>20)}
+	if err != nil {
+		return err
 	}
-	return err
+	return n.checkReplicaFits(need, free+free/8)
+}
+
+// checkReplicaFits counts a guest's memory and the allowance for its checkpoints.
+func (n *Node) checkReplicaFits(memory, available uint64) error {
+	if need := memory + storage.StageAllowance(memory); max(need, memory) > available { // The sum may have overflowed.
+		return &wire.RefusedError{Code: wire.CodeNoMemory, Text: fmt.Sprintf("the replica needs %d MiB of memory, %s has %d MiB available", need>>20, n.Name, available>>20)}
+	}
+	return nil
 }
 
 // FreeMemory is how much memory of guests this host could hold in replicas, in bytes. A replica takes

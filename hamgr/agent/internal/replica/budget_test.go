@@ -17,15 +17,15 @@ func TestCheckpointBeyondTheHostsMemoryIsRefused(t *testing.T) {
 		unknown           error
 		refused           bool
 	}{
-		"pages":                       {pagesMiB: 8, free: 2 << 20, refused: true},
-		"pages that can borrow":       {pagesMiB: 8, free: 16 << 20},
+		"pages":                       {pagesMiB: 34, free: 2 << 20, refused: true},
+		"pages that can borrow":       {pagesMiB: 34, free: 256 << 20},
 		"disk writes":                 {diskMiB: 20, free: 2 << 20, refused: true},
 		"disk writes that can borrow": {diskMiB: 20, free: 8 << 20},
 		"free memory unknown":         {diskMiB: 20, unknown: unix.EIO},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, true)
-			c.freeMemory = func() (uint64, error) { return x.free, x.unknown }
+			c.lender.Free = func() (uint64, error) { return x.free, x.unknown }
 			c.protect()
 
 			commit := func() error {

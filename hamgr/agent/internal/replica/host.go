@@ -55,7 +55,7 @@ type Host struct {
 	owner        Owner
 	startStandby func(context.Context, *virt.Host, standby.Spec) (*standby.Standby, qemu, error)
 	reserve      func(*storage.Replica, context.Context) error
-	freeMemory   func() (uint64, error)
+	lender       storage.Lender
 	history      failoverHistory
 	changed      chan struct{}
 
@@ -88,7 +88,7 @@ func New(n *node.Node, o Owner) *Host {
 	h := &Host{
 		Boot: standby.Boot, TryBoot: standby.TryBoot, Place: pools.ForNewCopy,
 		node: n, owner: o, startStandby: startQEMU, slots: map[string]*slot{}, changed: make(chan struct{}, 1),
-		reserve: (*storage.Replica).Reserve, freeMemory: node.FreeMemory,
+		reserve: (*storage.Replica).Reserve, lender: storage.Lender{Free: node.FreeMemory},
 		history: failoverHistory{Record: durable.Record[[]apiv1.Failover](filepath.Join(n.DataDir, "failovers.json"))},
 		trying:  semaphore.NewWeighted(1), rehearsing: semaphore.NewWeighted(1),
 	}

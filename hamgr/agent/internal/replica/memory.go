@@ -40,14 +40,14 @@ func (c *receiver) takeMemory(f wire.Frame) error {
 // diskShare is how many bytes of disk writes may wait for their commit regardless of the host's free memory.
 const diskShare = 16 << 20
 
-// stageDisk handles a frame of disk writes. Beyond diskShare, they borrow memory by the same rule as pages
-// (storage.Replica.BorrowFrom).
+// stageDisk handles a frame of disk writes. Beyond diskShare, they borrow up to half of the free memory. Unlike
+// pages, they may use the allowances of other replicas, because an ordinary epoch has up to 64 MiB of them.
 func (c *receiver) stageDisk(f wire.Frame) error {
 	if c.staging {
 		c.stagedDisk += uint64(len(f.Payload))
 	}
 	if c.stagedDisk > diskShare {
-		if free, err := c.host.freeMemory(); err == nil && c.stagedDisk-diskShare > free {
+		if free, err := c.host.lender.Free(); err == nil && c.stagedDisk-diskShare > free {
 			return storage.ErrTooLarge
 		}
 	}
@@ -84,7 +84,7 @@ func (c *receiver) openMemory(layout wire.Layout) error {
 		return err
 	}
 
-	memory.BorrowFrom(c.host.freeMemory)
+	memory.BorrowFrom(&c.host.lender)
 	r.memory.Store(memory)
 	r.reserving.Store(true)
 	r.users.Go(func() { r.reserveMemory(memory) })
