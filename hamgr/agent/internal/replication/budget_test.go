@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"cmp"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +12,8 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
+
+const minBudget = 32 << 20
 
 func TestBudgetIsWhatAdmissionCounts(t *testing.T) {
 	if small, large := checkpointBudget(128<<20), checkpointBudget(8<<30); small != minBudget || large != 1<<30 {
@@ -125,6 +129,109 @@ func TestOnlyAWorkingSetBeyondTheBudgetIsThrottled(t *testing.T) {
 		if got := paused > time.Second; got != phase.throttled || f.lasting(now) != phase.throttled {
 			t.Errorf("%d MiB: the guest ran for %v and was paused for %v, want throttled = %t",
 				phase.mib, running, paused, phase.throttled)
+		}
+	}
+}
+
+// budgetModel runs the epochs of a guest that rewrites a working set, on a link of 1000 MB/s.
+type budgetModel struct {
+	flow     flowControl
+	now      time.Time
+	latency  time.Duration // of each commit
+	transfer time.Duration // of the last checkpoint
+	bytes    int           // likewise
+}
+
+func newBudgetModel(memory uint64) *budgetModel {
+	return &budgetModel{flow: flowControl{budget: checkpointBudget(memory), rate: 1000e6, peak: 1000e6}, now: time.Unix(1e9, 0)}
+}
+
+// epoch runs an epoch of the given length, unless flow control or the last commit changes that.
+func (m *budgetModel) epoch(length time.Duration, dirty float64, mib int) (held bool) {
+	f := &m.flow
+	ran := cmp.Or(f.slice, length)
+	if ran = min(ran, cmp.Or(f.longest, ran)); f.slice == 0 {
+		ran = max(ran, m.transfer)
+	}
+	m.bytes = min(int(dirty*ran.Seconds()), mib<<20)
+	held, m.transfer = f.holds(m.bytes, ran), m.latency+timeFor(m.bytes, 1000e6)
+	if m.now = m.now.Add(ran); held {
+		m.now = m.now.Add(m.transfer)
+	}
+	f.committed(m.now, m.bytes, ran, m.transfer, held)
+	return held
+}
+
+// On a busy host, the guest gets little or no CPU time in some epochs. Only its first checkpoint needs a loan.
+func TestSmallCheckpointsDoNotLiftTheBudget(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	m := newBudgetModel(256 << 20)
+	m.latency = 60 * time.Millisecond
+	m.epoch(2*time.Second, 800e6, 160)
+	for i := range 5000 {
+		dirty := 800e6
+		if i%3 == 0 {
+			dirty *= []float64{0, 0.1, 0.3, 1}[random.IntN(4)]
+		}
+		if m.epoch(2*time.Second, dirty, 160); m.bytes > m.flow.budget {
+			t.Fatalf("got %d MiB in epoch %d, want at most %d", m.bytes>>20, i, m.flow.budget>>20)
+		}
+	}
+
+	for range 30 {
+		m.epoch(2*time.Second, 1e6, 160)
+	}
+	if f := m.flow; f.longest != 0 || f.slice != 0 || f.exceeded {
+		t.Errorf("got a limit of %v and a slice of %v for a quiet guest, want neither", f.longest, f.slice)
+	}
+}
+
+// After a burst, the guest rewrites the same pages faster than the link carries them.
+func TestProbeEndsThrottlingThatIsNotNeeded(t *testing.T) {
+	for name, c := range map[string]struct {
+		memory    uint64
+		mib       int
+		throttled bool
+	}{
+		"more than half of the budget":    {1 << 30, 80, false},
+		"more than the budget":            {1 << 30, 200, true},
+		"a transfer beyond its target":    {4 << 30, 160, false},
+		"a transfer beyond throttleAbove": {4 << 30, 400, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newBudgetModel(c.memory)
+			m.epoch(200*time.Millisecond, 3000e6, 600)
+			burst, lastHeld, epochs, large := m.now, m.now, 0, 0
+			for ; m.now.Sub(burst) < time.Minute; epochs++ {
+				if m.epoch(25*time.Millisecond, 3000e6, c.mib) {
+					lastHeld = m.now
+				}
+				if m.bytes > m.flow.budget || m.transfer > throttleAbove {
+					t.Fatalf("got %d MiB and a transfer of %v, want both within their limits", m.bytes>>20, m.transfer)
+				}
+				if m.bytes > m.flow.budget*6/10 || m.transfer > transferTarget*12/10 {
+					large++
+				}
+			}
+			if got := lastHeld.Sub(burst); got > 2*probeInterval != c.throttled || m.flow.lasting(m.now) != c.throttled {
+				t.Errorf("the guest was throttled for %v, want it to last: %t", got, c.throttled)
+			}
+			if c.throttled && large > epochs/10 {
+				t.Errorf("got %d large checkpoints among %d, want only those of a few probes", large, epochs)
+			}
+		})
+	}
+}
+
+func TestPausesAfterEachBurstAreNotReported(t *testing.T) {
+	m := newBudgetModel(256 << 20)
+	m.latency = 10 * time.Millisecond
+	for range 20 {
+		m.epoch(time.Second, 3000e6, 40)
+		for range 25 {
+			if m.epoch(time.Second, 1e6, 40); m.flow.lasting(m.now) {
+				t.Fatal("the guest is reported as throttled")
+			}
 		}
 	}
 }

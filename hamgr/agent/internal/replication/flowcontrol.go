@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // A guest that changes its memory faster than the link can carry it makes each checkpoint larger than the one before.
@@ -17,7 +18,11 @@ import (
 //
 // A checkpoint also has to fit into the memory that the backup host has counted for it. Epochs are shortened to keep it
 // within that budget. Once a checkpoint has exceeded it, the guest also stays paused if a commit alone would let it do
-// so again. The first checkpoints of a burst borrow the host's free memory (storage.Replica.BorrowFrom).
+// so again, and its epochs grow only gradually. The first checkpoint of a burst borrows the host's free memory
+// (storage.Replica.BorrowFrom).
+//
+// Short slices do not show whether a guest only rewrites the same pages, and would need no throttling. So a probe
+// regularly lengthens them, until either the checkpoints approach a limit or the guest runs for as long as a transfer.
 
 const (
 	// transferTarget is the transfer time that flow control aims at. Output waits for about that long.
@@ -40,9 +45,13 @@ const (
 	assumedRate = 110 << 20
 	// throttledAfter is how long throttling has to last before it is reported, and to have stopped before it is over.
 	throttledAfter = 5 * time.Second
-	// minBudget is the smallest budget for a checkpoint, in bytes. An eighth of a small guest's memory would throttle its
-	// ordinary work.
-	minBudget = 32 << 20
+	// After a checkpoint has exceeded the budget, the limit for epochs grows by epochGrowth at most, until it reaches
+	// gradualUpTo. One small checkpoint proves little, because the guest may have had no CPU time.
+	epochGrowth, gradualUpTo = 1.25, time.Second
+	// probeInterval is the time from the start of throttling, or from the end of a probe, to the next probe.
+	probeInterval = 5 * time.Second
+	// A probe aims at checkpoints that take probeAim of the budget or of throttleAbove, and ends at probeEnd.
+	probeAim, probeEnd = 3.0 / 4, 2.0 / 3
 )
 
 // flowControl decides when a guest is throttled.
@@ -50,6 +59,10 @@ type flowControl struct {
 	budget   int           // the size that checkpoints should stay below, in bytes; 0 if there is none
 	longest  time.Duration // the longest epoch that the budget allows; 0 if the guest is far below it
 	exceeded bool          // a checkpoint has exceeded the budget since the guest was last far below it
+	took     time.Duration // the transfer time of the last checkpoint
+
+	probing bool      // the slice of this epoch belongs to a probe
+	probed  time.Time // when the guest last ran without a slice, or a probe ended
 
 	rate     float64       // bytes of pages per second, before encoding; 0 until measured
 	peak     float64       // the most bytes per second that the link has carried, after encoding
@@ -59,17 +72,30 @@ type flowControl struct {
 	last     time.Time     // when the guest was last throttled
 }
 
-// checkpointBudget returns the budget of a guest with so much memory. Admission counts an eighth (node.FreeMemory).
-func checkpointBudget(memory uint64) int { return int(max(memory/8, minBudget)) }
+// checkpointBudget returns the budget of a guest with so much memory.
+func checkpointBudget(memory uint64) int { return int(storage.StageAllowance(memory)) }
 
 // affordable returns how long the guest may run for its next checkpoint to take half of the budget, which leaves room
-// for its rate to vary. It returns 0 if the last checkpoint was too small to matter.
-func (f *flowControl) affordable(bytes int, ran time.Duration) time.Duration {
-	if f.budget == 0 || bytes < f.budget/8 {
-		return 0
+// for its rate to vary. It returns 0 if the last checkpoints were too small to matter.
+func (f *flowControl) affordable(bytes int, ran time.Duration) (longest time.Duration) {
+	if f.nearsBudget(bytes) {
+		aim := 0.5
+		if f.probing {
+			aim = probeAim
+		}
+		if bytes > f.budget {
+			ran = f.busyTime(bytes, ran)
+		}
+		longest = max(time.Duration(float64(ran)*aim*float64(f.budget)/float64(bytes)), minSlice)
 	}
-	return max(time.Duration(float64(ran)*float64(f.budget/2)/float64(bytes)), minSlice)
+	if grown := time.Duration(float64(f.longest) * epochGrowth); f.exceeded && grown < gradualUpTo {
+		return min(cmp.Or(longest, grown), grown)
+	}
+	return longest
 }
+
+// nearsBudget reports whether a checkpoint is large enough for the budget to matter.
+func (f *flowControl) nearsBudget(bytes int) bool { return f.budget > 0 && bytes >= f.budget/8 }
 
 // outgrowsBudget reports whether the guest would run for longer than it can afford during a transfer. Its rate
 // alone does not show that, because a guest that rewrites the same pages stays within the budget however long it runs.
@@ -93,13 +119,13 @@ func timeFor(bytes int, rate float64) time.Duration {
 // holds reports whether the guest must stay paused until a checkpoint of this size is committed. ran is how long the
 // guest ran to produce it.
 func (f *flowControl) holds(bytes int, ran time.Duration) bool {
-	if bytes < largeCheckpoint {
-		return false
+	transfer := f.transferTime(bytes)
+	if f.outgrowsBudget(bytes, ran, max(transfer, f.took)) { // Even a small checkpoint takes time to commit.
+		return true
 	}
 	// Once it has begun, throttling continues until the link keeps up with the guest.
-	transfer := f.transferTime(bytes)
-	return transfer > ran && (f.slice > 0 || transfer > throttleAbove) || f.backlog(bytes, ran) > 1 ||
-		f.outgrowsBudget(bytes, ran, transfer)
+	return bytes >= largeCheckpoint &&
+		(transfer > ran && (f.slice > 0 || transfer > throttleAbove) || f.backlog(bytes, ran) > 1)
 }
 
 // backlog returns the share of maxBacklog that a checkpoint and the next one may need, if the guest runs during the
@@ -146,7 +172,9 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	}
 
 	sliced := f.slice > 0
-	f.slice, f.longest = 0, f.affordable(bytes, ran)
+	overBudget := f.nearsBudget(bytes) && f.outgrowsBudget(bytes, ran, transfer)
+	f.advanceProbe(now, bytes, transfer, held)
+	f.slice, f.longest, f.took = 0, f.affordable(bytes, ran), transfer
 	f.exceeded = f.longest > 0 && (f.exceeded || bytes > f.budget)
 	if held {
 		f.slice = f.nextSlice(bytes, ran, transfer)
@@ -156,7 +184,7 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	}
 
 	// A single short pause is only a precaution, which the operator need not hear of.
-	long := transfer > throttleAbove || sliced && (transfer > transferTarget/2 || f.outgrowsBudget(bytes, ran, transfer))
+	long := transfer > throttleAbove || sliced && (transfer > transferTarget/2 || overBudget)
 	if held && long && transfer > ran {
 		if now.Sub(f.last) > throttledAfter+transfer {
 			f.since = now
@@ -165,9 +193,26 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	}
 }
 
+// advanceProbe decides whether the next epoch belongs to a probe.
+func (f *flowControl) advanceProbe(now time.Time, bytes int, transfer time.Duration, held bool) {
+	if f.probing && !held && f.nearsBudget(bytes) { // The guest is busy, but a commit does not make it exceed its budget.
+		f.exceeded = false
+	}
+	nearLimit := float64(transfer) >= probeEnd*float64(throttleAbove) ||
+		f.budget > 0 && float64(bytes) >= probeEnd*float64(f.budget)
+	if f.slice == 0 || f.probing && nearLimit {
+		f.probed = now
+	}
+	f.probing = held && now.Sub(f.probed) >= probeInterval
+}
+
 // nextSlice returns how long a guest may run after a commit for which it was paused.
 func (f *flowControl) nextSlice(bytes int, ran, transfer time.Duration) time.Duration {
-	scale := min(float64(transferTarget)/float64(max(transfer, 1)), 2)
+	target := float64(transferTarget)
+	if f.probing {
+		target = probeAim * float64(throttleAbove)
+	}
+	scale := min(target/float64(max(transfer, 1)), 2)
 	if transfer <= ran { // The link keeps up, and a shorter epoch spares the guest the next such pause.
 		scale = min(scale, 0.5/f.backlog(bytes, ran))
 	}
