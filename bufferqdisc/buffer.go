@@ -10,6 +10,7 @@ import (
 	"github.com/cilium/ebpf"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
+	"github.com/hamgr/hamgr/bufferqdisc/internal/share"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -45,6 +46,8 @@ type port interface {
 	Packets() uint64
 	// AddBypass lets the packets pass that the memory of a Bypass selects. After an error it may be called again.
 	AddBypass(shared map[string]*ebpf.Map) error
+	// SetLimit changes how many bytes are held at most. It neither drops nor releases what is held already.
+	SetLimit(bytes int) error
 	// Stats has all but Backend and Holding.
 	Stats() (Stats, error)
 }
@@ -67,6 +70,7 @@ type buffer struct {
 	kernel  *rtnl.Handle // the ports use it
 	backend string
 	bypass  Bypass
+	share   *share.Share // of the host's memory for held output
 
 	// sending is held by every method that lets packets go or changes the state, and taken before
 	// mu. EndEpoch and Stats do not take it.
@@ -77,6 +81,7 @@ type buffer struct {
 	epoch   Epoch // the one under way
 	ended   bool  // the epoch before it has ended and is not released
 	last    Stats
+	limit   int // the share that the ports were last given, in bytes
 }
 
 type state int
@@ -89,26 +94,37 @@ const (
 	closed
 )
 
-// newBuffer makes an open buffer, or changes nothing. The kernel is its own from now on.
-func newBuffer(h *rtnl.Handle, backend string, taps []string, newPort func(tap string) (port, error)) (*buffer, error) {
-	b := &buffer{kernel: h, backend: backend, epoch: 1}
+// newBuffer makes an open buffer, or changes nothing. The kernel and the share are its own from now on.
+func newBuffer(h *rtnl.Handle, s *share.Share, backend string, taps []string, newPort func(tap string, limit int) (port, error),
+) (*buffer, error) {
+	b := &buffer{kernel: h, share: s, limit: s.Bytes(), backend: backend, epoch: 1}
 	b.bypass.buffer = b
+	undo := func(err error) (*buffer, error) {
+		err = errors.Join(err, b.each(port.Remove))
+		h.Close()
+		s.Leave()
+		return nil, err
+	}
 	for _, t := range taps {
-		p, err := newPort(t)
+		p, err := newPort(t, b.limit/len(taps))
 		if err != nil {
-			err = errors.Join(err, b.each(port.Remove))
-			h.Close()
-			return nil, err
+			return undo(err)
 		}
 		b.ports = append(b.ports, p)
 	}
 	var err error
 	if b.output, err = newOutput(b.ports); err != nil {
-		err = errors.Join(err, b.each(port.Remove))
-		h.Close()
-		return nil, err
+		return undo(err)
 	}
 	return b, nil
+}
+
+// followShareLocked gives the ports a changed share. After a failure, the next call tries again.
+func (b *buffer) followShareLocked() {
+	limit := b.share.Bytes()
+	if limit != b.limit && b.each(func(p port) error { return p.SetLimit(limit / len(b.ports)) }) == nil {
+		b.limit = limit
+	}
 }
 
 // lockAll takes both locks, in the required order.
@@ -130,6 +146,7 @@ func (b *buffer) Hold() error {
 	if err := b.usableLocked(); err != nil || b.state == holding {
 		return err
 	}
+	b.followShareLocked()
 	err := b.each(port.Hold)
 	b.state, b.ended = holding, false
 	if err == nil {
@@ -176,6 +193,7 @@ func (b *buffer) Release(e Epoch, until time.Time) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.ended = false
+		b.followShareLocked()
 	}
 	return nil
 }
@@ -322,6 +340,7 @@ func (b *buffer) breakLocked(reason error) error {
 
 func (b *buffer) finishLocked(s state) {
 	b.state = s
+	b.share.Leave()
 	b.bypass.close()
 	b.output.epoll.Close()
 	b.kernel.Close()

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/bufferqdisc/internal/share"
 	"github.com/hamgr/hamgr/test/check"
 	hosts "github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/lab/labtest"
@@ -305,6 +306,36 @@ func TestLimit(t *testing.T) {
 		must(t, l.wantSeqs(0, 1, 2, 3, 4, 5, 6, 7, 8, 9))
 		if s := b.Stats(); s.HeldPackets != 0 || s.HeldBytes != 0 || s.Released < 10 || s.Dropped != 10 {
 			t.Fatalf("%+v", s)
+		}
+	})
+}
+
+func TestHostsLimitDropsOutputAndReleasesNone(t *testing.T) {
+	eachBackend(t, func(t *testing.T, backend string) {
+		l, pool := newLab(t, 1), &share.Pool{Bytes: 10_000}
+		b, err := Setup(Config{Name: "guest", Taps: l.taps(), Backend: backend, pool: pool})
+		must(t, err)
+		t.Cleanup(func() { _ = b.Abandon() })
+		must(t, b.Hold())
+		e, err := b.EndEpoch()
+		must(t, err)
+		send := func(from, to uint32) {
+			for seq := from; seq < to; seq++ {
+				l.write(l.guests[0], frame(l.guests[0].mac, clientMAC, etherTest, seq, 1000))
+			}
+		}
+
+		send(0, 7)
+		pool.Join(defaultLimit)
+		must(t, b.Release(e, whenever))
+		send(7, 9)
+		if s := b.Stats(); s.HeldPackets != 7 || s.Dropped != 2 {
+			t.Fatalf("got %+v, want the packets from before the smaller limit held, and the others dropped", s)
+		}
+		commit(t, b)
+		must(t, l.wantSeqs(0, 1, 2, 3, 4, 5, 6))
+		if send(9, 19); b.Stats().HeldPackets != 5 {
+			t.Errorf("got %+v, want half of the pool in use", b.Stats())
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
+	"github.com/hamgr/hamgr/bufferqdisc/internal/share"
 	"github.com/hamgr/hamgr/bufferqdisc/plug"
 	"github.com/hamgr/hamgr/bufferqdisc/relay"
 	"github.com/hamgr/hamgr/internal/rtnl"
@@ -69,14 +70,18 @@ type Buffer interface {
 type Config struct {
 	Name       string   // the guest, for messages
 	Taps       []string // its network devices on this host
-	LimitBytes int      // held at most, of all taps; more is dropped and counted. Default 128 MiB
+	LimitBytes int      // held at most, of all taps; more is dropped and counted. Default 128 MiB; less on a crowded host
 	Backend    string   // "relay", "plug", or "": plug where the kernel has it, else relay
 
 	dial  rtnl.Opener  // nil: rtnl.Open
 	probe func() error // nil: plug.Probe
+	pool  *share.Pool  // nil: heldOutput
 }
 
 const defaultLimit = 128 << 20 // 10 Gbit/s for 100 ms
+
+// heldOutput is the memory of all buffers on this host.
+var heldOutput = share.NewPool()
 
 // Setup makes a buffer that is open: packets pass as before. When it fails it changes nothing.
 // ErrCut: an earlier process has left a buffer on a tap. ErrInTheWay: something else filters what
@@ -104,8 +109,8 @@ func setup(c Config) (*buffer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newBuffer(h, backend, c.Taps, func(tap string) (port, error) {
-		limit := cmp.Or(max(c.LimitBytes, 0), defaultLimit) / len(c.Taps)
+	s := cmp.Or(c.pool, heldOutput).Join(cmp.Or(max(c.LimitBytes, 0), defaultLimit))
+	return newBuffer(h, s, backend, c.Taps, func(tap string, limit int) (port, error) {
 		if backend == "plug" {
 			return plug.New(h, tap, limit)
 		}

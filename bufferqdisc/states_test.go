@@ -2,6 +2,7 @@ package bufferqdisc
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/bufferqdisc/internal/share"
 	"github.com/hamgr/hamgr/internal/rtnl"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -50,6 +52,8 @@ func (p *fakePort) Packets() uint64       { return 0 }
 
 func (p *fakePort) AddBypass(map[string]*ebpf.Map) error { return nil }
 
+func (p *fakePort) SetLimit(bytes int) error { return p.call(fmt.Sprint("SetLimit ", bytes)) }
+
 func (p *fakePort) Notice() int { return p.notice }
 func (p *fakePort) Stop()       { close(p.stopped) }
 
@@ -65,8 +69,13 @@ func (p *fakePort) Release(time.Time) error {
 
 // fakeBuffer has two ports, a and b.
 func fakeBuffer(t *testing.T) (b *buffer, calls *[]string, fail *string) {
+	return fakeBufferIn(t, share.NewPool())
+}
+
+func fakeBufferIn(t *testing.T, pool *share.Pool) (b *buffer, calls *[]string, fail *string) {
 	calls, fail = new([]string), new(string)
-	b, err := newBuffer(&rtnl.Handle{Handle: &netlink.Handle{}}, "fake", []string{"a", "b"}, func(tap string) (port, error) {
+	h := &rtnl.Handle{Handle: &netlink.Handle{}}
+	b, err := newBuffer(h, pool.Join(defaultLimit), "fake", []string{"a", "b"}, func(tap string, _ int) (port, error) {
 		fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
 		t.Cleanup(func() { unix.Close(fd) })
 		return &fakePort{name: tap, calls: calls, fail: fail, stopped: make(chan struct{}), notice: fd}, err
@@ -203,4 +212,34 @@ func TestDuringARelease(t *testing.T) {
 	if err := b.Release(e, whenever); !errors.Is(err, ErrCut) {
 		t.Errorf("Release: %v", err)
 	}
+}
+
+func TestPortsFollowTheGuestsShare(t *testing.T) {
+	pool := &share.Pool{Bytes: 1200}
+	b, calls, fail := fakeBufferIn(t, pool)
+	want := func(limits ...string) {
+		t.Helper()
+		got := slices.DeleteFunc(*calls, func(c string) bool { return !strings.HasPrefix(c, "SetLimit") })
+		if *calls = nil; !slices.Equal(got, limits) {
+			t.Errorf("got %q, want %q", got, limits)
+		}
+	}
+
+	other, _, _ := fakeBufferIn(t, pool)
+	*fail = "SetLimit 300 a"
+	must(t, b.Hold())
+	want("SetLimit 300 a", "SetLimit 300 b")
+	commit(t, b)
+	want("SetLimit 300 a", "SetLimit 300 b")
+	commit(t, b)
+	want()
+
+	must(t, other.Teardown())
+	_, err := newBuffer(&rtnl.Handle{Handle: &netlink.Handle{}}, pool.Join(1), "fake", []string{"c"},
+		func(string, int) (port, error) { return nil, errFake })
+	if !errors.Is(err, errFake) {
+		t.Errorf("got %v, want the port's error", err)
+	}
+	commit(t, b)
+	want("SetLimit 600 a", "SetLimit 600 b")
 }

@@ -312,7 +312,7 @@ func (l *lab) keep(c RecorderConfig) *Recorder {
 	l.t.Helper()
 	l.backup.Enter()
 	d := l.recorderConfig()
-	d.LimitPackets, d.LimitBytes = c.LimitPackets, c.LimitBytes
+	d.LimitPackets, d.LimitBytes, d.pool = c.LimitPackets, c.LimitBytes, c.pool
 	k, err := NewRecorder(d)
 	must(l.t, err)
 	l.t.Cleanup(func() { must(l.t, k.Close()) })

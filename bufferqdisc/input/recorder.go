@@ -11,6 +11,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
+	"github.com/hamgr/hamgr/bufferqdisc/internal/share"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -22,15 +23,21 @@ type RecorderConfig struct {
 	NICs         int
 	ESPPort      uint16 // UDP, see ESP; 0: copies come in the clear
 	LimitPackets int    // copies recorded at most, of all NICs. Default 32768
-	LimitBytes   int    // likewise. Default 32 MiB
+	LimitBytes   int    // likewise. Default 32 MiB; less on a crowded host
 
 	dial rtnl.Opener // by tests
+	pool *share.Pool // nil: storedPackets
 }
 
 const (
 	defaultPackets = 32768
 	defaultBytes   = 32 << 20
+	// standingLogs is the number of a NIC's logs that fill before a failover: copies and flooded.
+	standingLogs = 2
 )
+
+// storedPackets is the memory of all recorders on this host.
+var storedPackets = share.NewPool()
 
 // Recorder is the backup's side for one guest. Its methods may be called from any goroutine.
 //
@@ -42,7 +49,8 @@ type Recorder struct {
 	esp  ESP
 	in   *encryption
 
-	budget *budget // of the multicast that is recorded at the bridge
+	budget *budget      // of the multicast that is recorded at the bridge
+	share  *share.Share // of the host's memory for stored packets
 
 	working sync.Mutex // held by PrepareTaps, HoldTaps, Replay, ReplayLate and Close; guards kernel and closed
 	kernel  *rtnl.Handle
@@ -73,14 +81,14 @@ func NewRecorder(c RecorderConfig) (*Recorder, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Recorder{name: c.Name, kernel: h}
+	r := &Recorder{name: c.Name, kernel: h, share: cmp.Or(c.pool, storedPackets).Join(standingLogs * c.LimitBytes)}
 	if r.budget, err = newBudget(map[traffic]rates{heard: floodRates}); err != nil {
 		return nil, errors.Join(fmt.Errorf("input handler of %s: %w", c.Name, err), r.Close())
 	}
 	for range c.NICs {
 		n := &recording{budget: r.budget, buf: make([]byte, vnetSize+maxFrame+64), standbyTap: standbyTap{send: -1, filtered: -1}}
 		for _, log := range []**packetLog{&n.copies, &n.flooded, &n.live} {
-			*log = newLog(c.LimitPackets/c.NICs, c.LimitBytes/c.NICs)
+			*log = newLog(c.LimitPackets/c.NICs, r.share.Bytes()/standingLogs/c.NICs)
 		}
 		r.nics = append(r.nics, n)
 		for range portsPerNIC {
@@ -120,10 +128,11 @@ func (r *Recorder) Ports() [][]uint16 {
 func (r *Recorder) Secret() []byte { return r.esp.Secret }
 
 // Forget drops the copies of each NIC up to a number. A committed checkpoint contains these packets,
-// and what the guest answered has left its host.
+// and what the guest answered has left its host. It also applies a change of the guest's share.
 func (r *Recorder) Forget(taken []uint64) {
 	for i := range min(len(r.nics), len(taken)) {
 		r.nics[i].forget(taken[i])
+		r.nics[i].setLimit(r.share.Bytes() / standingLogs / len(r.nics))
 	}
 }
 
@@ -233,6 +242,7 @@ func (r *Recorder) Close() error {
 		return nil
 	}
 	r.closed = true
+	r.share.Leave()
 	errs := []error{r.in.close(r.kernel)} // before another recorder can have the ports
 	for _, n := range r.nics {
 		errs = append(errs, n.close())

@@ -109,6 +109,13 @@ func (n *recording) forget(taken uint64) {
 	n.atForget = n.flooded.newest
 }
 
+// setLimit changes how many bytes each log keeps, from its next packet on.
+func (n *recording) setLimit(bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.copies.maxBytes, n.flooded.maxBytes, n.live.maxBytes = bytes, bytes, bytes
+}
+
 // take empties the logs and returns the packets to replay: first the copies, then the newer packets held at the tap.
 func (n *recording) take() (copies, newer []packet, err error) {
 	err = hook.Each(n.sockets, func(s *net.UDPConn) error { return drain(s, n.readCopies) })

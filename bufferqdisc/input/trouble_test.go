@@ -9,6 +9,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
 	"github.com/hamgr/hamgr/bufferqdisc/internal/hook"
+	"github.com/hamgr/hamgr/bufferqdisc/internal/share"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -81,6 +82,26 @@ func TestFullLog(t *testing.T) {
 	if s := k.Stats(); s.Dropped != 15 || s.Replayed != 10 {
 		t.Errorf("%+v", s)
 	}
+}
+
+func TestRecordersShareTheHostsMemory(t *testing.T) {
+	l, c := newLab(t, 2, false), RecorderConfig{pool: &share.Pool{Bytes: 8000}}
+	want := func(k *Recorder, bytes int) {
+		t.Helper()
+		for _, n := range k.nics {
+			if got := [...]int{n.copies.maxBytes, n.flooded.maxBytes, n.live.maxBytes}; got != [...]int{bytes, bytes, bytes} {
+				t.Errorf("got logs of %d bytes, want %d", got, bytes)
+			}
+		}
+	}
+
+	first, second := l.keep(c), l.keep(c)
+	want(second, 1000)
+	first.Forget([]uint64{0, 0})
+	want(first, 1000)
+	must(t, second.Close())
+	first.Forget([]uint64{0, 0})
+	want(first, 2000)
 }
 
 // TestPortTaken: the primary's host has one of the ports in use, or all.

@@ -100,6 +100,12 @@ func (p *Port) EndEpoch() error {
 	return p.ifb.tell(actBuffer)
 }
 
+// SetLimit changes how many bytes are held at most.
+func (p *Port) SetLimit(bytes int) error {
+	p.ifb.limit = uint32(bytes)
+	return p.ifb.kernel.Execute(message(p.ifb.index, false, qopt{actLimit, p.ifb.limit}))
+}
+
 // Notice is a socket's that hears what the guest sends.
 func (p *Port) Notice() int { return p.notice }
 

@@ -228,6 +228,12 @@ func (p *Port) Cut() error {
 // Leave is Cut: what this process holds ends with it.
 func (p *Port) Leave() error { return p.Cut() }
 
+// SetLimit changes how many bytes are held at most.
+func (p *Port) SetLimit(bytes int) error {
+	p.memory.Get().maxBytes.Store(uint64(bytes))
+	return nil
+}
+
 // Notice is the hold TAP's: there is nothing in its queue but what the guest has sent since the last epoch was released.
 func (p *Port) Notice() int { return p.hold.FD() }
 
