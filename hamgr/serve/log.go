@@ -23,7 +23,8 @@ func Log(cfg config.Config) *slog.Logger {
 	if cfg.Live != nil {
 		level = cfg.Live
 	}
-	return slog.New(slog.NewTextHandler(logOutput(), &slog.HandlerOptions{Level: level})).With("node", cfg.Node)
+	text := slog.NewTextHandler(logOutput(), &slog.HandlerOptions{Level: level})
+	return slog.New(withLogBudget(text)).With("node", cfg.Node)
 }
 
 // logOutput returns standard error, with priority prefixes if it is connected to systemd's journal.
@@ -102,6 +103,6 @@ func logEvent(log *slog.Logger, e core.Event) {
 	if a, ok := alarm.From(e); ok && a.Details["status"] == "down" {
 		level = slog.LevelWarn
 	}
-	log.Log(context.Background(), level, "event", "what", e.Kind, "domain", e.Domain, "host", e.Node,
+	log.Log(context.Background(), level, eventMessage, "what", e.Kind, "domain", e.Domain, "host", e.Node,
 		"target", e.Target, "generation", e.Generation, "cause", e.Cause)
 }
