@@ -95,22 +95,6 @@ func Remove(path string) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// MkdirAll is like os.MkdirAll, but the new directories survive a power cut.
-func MkdirAll(dir string, mode fs.FileMode) error {
-	dir = filepath.Clean(dir)
-	parent := filepath.Dir(dir)
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
-		return os.MkdirAll(dir, mode) // succeeds for a directory, and reports anything else
-	}
-	if err := MkdirAll(parent, mode); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, mode); err != nil {
-		return err
-	}
-	return SyncDir(parent)
-}
-
 // Replaces returns the name of the file that a temporary file of Replace is about to replace. It returns false for
 // any other file.
 func Replaces(path string) (name string, ok bool) {

@@ -78,8 +78,10 @@ func TestWhichLinksAreFollowed(t *testing.T) {
 	}
 
 	_, err := Open("root/to-theirs/file")
-	if want := "the link theirs/to-root belongs to user 65534"; !strings.Contains(err.Error(), want) {
-		t.Errorf("got %v, want %q", err, want)
+	for _, want := range []string{"the link theirs/to-root belongs to user 65534", "chown -h root"} {
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
 	}
 }
 

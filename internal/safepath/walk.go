@@ -54,11 +54,11 @@ func (e entry) squatsIn(dir entry) bool {
 }
 
 func (e entry) planted() error {
-	kind := ""
 	if e.is(unix.S_IFLNK) {
-		kind = "the link "
+		return fmt.Errorf("the link %s belongs to user %d, so %w; if it is intended, run chown -h root on it",
+			e.path, e.stat.Uid, ErrPlanted)
 	}
-	return fmt.Errorf("%s%s belongs to user %d, so %w", kind, e.path, e.stat.Uid, ErrPlanted)
+	return fmt.Errorf("%s belongs to user %d, so %w", e.path, e.stat.Uid, ErrPlanted)
 }
 
 // workingDir is where relative paths start.

@@ -3,6 +3,7 @@ package standby
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // tuneTrials serializes the trials, which share a directory.
@@ -29,12 +31,16 @@ func TryTuned(ctx context.Context, h *virt.Host, text string) error {
 	if err := os.RemoveAll(dir); err != nil { // An earlier process may have left it behind.
 		return err
 	}
-	if err := os.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it.
+	if err := safepath.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it.
 		return err
 	}
 	defer os.RemoveAll(dir)
 	empty := filepath.Join(dir, "empty.raw")
-	if err := os.WriteFile(empty, make([]byte, 1<<20), 0o600); err != nil {
+	f, err := safepath.OpenFile(empty, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Truncate(1<<20), f.Close()); err != nil {
 		return err
 	}
 
