@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/finding"
@@ -33,6 +34,9 @@ func (s *Server) sealedBackupCheck(r *http.Request, q apiv1.GuestNeeds) (any, er
 // vouchedNeeds returns the requirements that this host may check. Files and disks are paths that it opens as root, so
 // it does not take them from a witness. It asks the guest's host instead, which works with every release.
 func (s *Server) vouchedNeeds(r *http.Request, q apiv1.GuestNeeds) (apiv1.GuestNeeds, error) {
+	if strings.Contains(q.Domain+q.UUID, "/") { // These become parts of paths too.
+		return q, apiv1.Failure(apiv1.CodeBadRequest, "", "the name and the UUID of a guest cannot contain a slash")
+	}
 	if err := s.checkVouched(r, q); err != nil {
 		return q, err
 	}

@@ -103,3 +103,14 @@ func TestNamesInARequestForPlacesAreNoPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestNamesInAnAssessmentAreNoPaths(t *testing.T) {
+	s, r := newWorld(t, "h1", "h1").nodes["h1"].server, httptest.NewRequestWithContext(t.Context(), "POST", "/", nil)
+	for _, q := range []apiv1.GuestNeeds{{Domain: "../etc", UUID: "u"}, {Domain: "web1", UUID: "/.."}} {
+		_, assessed := s.sealedAssessment(r, q)
+		_, checked := s.sealedBackupCheck(r, q)
+		if !isCode(assessed, apiv1.CodeBadRequest) || !isCode(checked, apiv1.CodeBadRequest) {
+			t.Errorf("%s with UUID %s: got %v and %v, want refusals", q.Domain, q.UUID, assessed, checked)
+		}
+	}
+}
