@@ -20,6 +20,8 @@ const (
 	// leaderWait bounds how long a request waits for a leader to be elected.
 	leaderWait = 5 * time.Second
 	leaderPoll = 20 * time.Millisecond
+	// maxLeaderRetry is the longest pause before a request is sent to the same leader again.
+	maxLeaderRetry = time.Second
 	// forwardTimeout is more than the leader needs for its own bounded work.
 	forwardTimeout = preflightTimeout + 5*time.Second
 	// catchUpTimeout bounds the wait for a change that the leader has made to arrive here.
@@ -60,8 +62,10 @@ func (s *Server) lead(twice bool, h handler) handler {
 		ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(s.leaderWait, leaderWait))
 		defer cancel()
 		why := "the cluster has no leader"
+		pause := wait.Backoff{Min: leaderPoll, Max: maxLeaderRetry}
 		for {
-			if s.Cluster.IsLeader() {
+			tried := s.leadership()
+			if tried.self {
 				out, err := h(r, in)
 				if !replaced(err) {
 					return out, err
@@ -76,16 +80,30 @@ func (s *Server) lead(twice bool, h handler) handler {
 					return nil, err
 				}
 				out, err := s.forward(r, in, name, addr, !twice && r.URL.Path != "/v1/propose")
-				if !replaced(err) && !isCode(err, apiv1.CodeUnreachable) {
+				if !replaced(err) && !isCode(err, apiv1.CodeUnreachable) || apiv1.DetailOf(err) == apiv1.DetailBusy {
 					return out, err
 				}
 				why = name + " was the last leader: " + err.Error()
 			}
-			if wait.Sleep(ctx, leaderPoll) != nil {
+			if wait.Within(ctx, pause.Next(), leaderPoll, func() bool { return s.leadership() != tried }) {
+				pause.Reset()
+			}
+			if ctx.Err() != nil {
 				return nil, s.noLeader(why)
 			}
 		}
 	}
+}
+
+// leadership is what a node knows about the leader. A request that has failed is repeated as soon as this changes.
+type leadership struct {
+	name string
+	self bool
+}
+
+func (s *Server) leadership() leadership {
+	name, _ := s.Cluster.Leader()
+	return leadership{name, s.Cluster.IsLeader()}
 }
 
 // knownTo says that a leader runs an older hamgr, which would skip an option of the request and report success.

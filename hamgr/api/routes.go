@@ -29,7 +29,7 @@ func (s *Server) routes() []route {
 			"[]core.HostDeath: Predict how the failure of each host would affect its guests."},
 		{"GET /v1/if-network-fails", apiv1.Viewer, s.orStale(s.ifNetworkFails, s.noForecast),
 			"NetworkImpact: Predict how a failure of the management network would affect the guests."},
-		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(taking(s.plan)),
+		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(s.limited("plans", taking(s.plan))),
 			"Work -> []core.GuestPlan: Predict what a drain, a move or a balance would do to each guest. " +
 				"Nothing is changed."},
 		{"GET /v1/history", apiv1.Viewer, answer(s.history),
@@ -47,7 +47,7 @@ func (s *Server) routes() []route {
 			"FirstCopy: Get the progress of the initial sync. ?generation=N: The generation returned by POST " +
 				"/v1/protections. ?backup=NODE: The backup host returned by that request."},
 		{"GET /v1/protections/{domain}/explain", apiv1.Viewer,
-			s.orStale(onGuest(s.protection, s.explainWithWait), s.explainStale),
+			s.orStale(s.limited("explanations", onGuest(s.protection, s.explainWithWait)), s.explainStale),
 			"core.Explanation: Explain a guest's state and what hamgr will do next."},
 		{"GET /v1/protections/{domain}/failovers", apiv1.Viewer, answer(s.failovers),
 			"[]Failover: List a guest's failovers with their timings. The oldest comes first. The guest need not " +
@@ -80,19 +80,20 @@ func (s *Server) routes() []route {
 			"TuneRequest -> Tuning: Apply tuning changes to a guest's definition."},
 		{"POST /v1/guests/{domain}/disks", apiv1.Operator, answer(taking(s.changeDisks)),
 			"DisksRequest -> GuestDisks: Choose the disks for a guest's next start."},
-		{"POST /v1/protections", apiv1.Operator, s.onLeader(taking(s.protect)),
+		{"POST /v1/protections", apiv1.Operator, s.onLeader(s.limited("new protections", taking(s.protect))),
 			"ProtectRequest -> Protected: Protect a guest. Returns when the initial sync has started. ?keep-room: " +
 				"Refuse if the cluster would lose its N+1 capacity."},
-		{"POST /v1/plan-check", apiv1.Operator, s.onAnyLeader(taking(s.checkPlanStep)),
+		{"POST /v1/plan-check", apiv1.Operator, s.onAnyLeader(s.limited("checks", taking(s.checkPlanStep))),
 			"PlanStep -> PlanStepResult: Check whether a guest could be protected, changed or unprotected. " +
 				"Nothing is changed."},
-		{"PATCH /v1/protections/{domain}", apiv1.Operator, s.onAnyLeader(taking(s.change)),
+		{"PATCH /v1/protections/{domain}", apiv1.Operator, s.onAnyLeader(s.limited("policy changes", taking(s.change))),
 			"ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the " +
 				"background. ?keep-protectable: Refuse to suspend replication if the guest could not get a new " +
 				"replica."},
-		{"DELETE /v1/protections/{domain}", apiv1.Operator, s.onLeader(onGuest(s.protection, s.unprotect)),
+		{"DELETE /v1/protections/{domain}", apiv1.Operator, 
+			s.onLeader(s.limited("removals", onGuest(s.protection, s.unprotect))),
 			"core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
-		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(onGuest(s.protection, s.failover)),
+		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(s.limitingStarts(onGuest(s.protection, s.failover))),
 			"FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the " +
 				"destination the guest's preferred host."},
 		{"DELETE /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(onGuest(s.protection, s.cancelMove)),

@@ -27,8 +27,8 @@ const (
 	defaultPort = "7400"
 )
 
-// Client sends requests to one node. It opens a new connection for each request, because a request on an idle
-// connection to a host that has since failed would hang without an error.
+// Client sends requests to one node. A request on an idle connection to a host that has since failed would hang without
+// an error. A node's client therefore tests a connection before it reuses it, and other clients open a new one each time.
 type Client struct {
 	User string // the caller's name, which is recorded in the cluster's events
 	// OnStale, if set, is called with a warning when the node has no leader, and so responds with the last cluster
@@ -72,11 +72,26 @@ func NewClient(rawURL string, load func() (*identity.Identity, error)) *Client {
 	})
 }
 
-// NewPeerClient returns a client with which one node calls another at its management address.
+// NewPeerClient returns a client with which one node calls another at its management address. All clients of an
+// endpoint share their connections.
 func NewPeerClient(self *transport.Endpoint, addr string) *Client {
-	return newClient("http://hamgr", func(ctx context.Context, _ string) (net.Conn, error) {
-		return self.Dial(ctx, transport.API, addr)
-	})
+	return &Client{base: "http://hamgr", http: &http.Client{Transport: peer{self, addr}, Timeout: apiv1.CallTimeout}}
+}
+
+// peer is the http.RoundTripper for another node.
+type peer struct {
+	self *transport.Endpoint
+	addr string
+}
+
+func (p peer) RoundTrip(r *http.Request) (*http.Response, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), dialTimeout)
+	defer cancel()
+	conn, err := p.self.ConnectAPI(ctx, p.addr)
+	if err != nil {
+		return nil, notSent{err}
+	}
+	return conn.RoundTrip(r)
 }
 
 // newClient ignores the proxy settings in the environment, which are not meant for the management network.
@@ -96,8 +111,13 @@ func newClient(base string, dial func(ctx context.Context, hostPort string) (net
 
 // Do sends a request with in as its JSON body, and decodes the JSON response into out unless that is nil. If out is an
 // *apiv1.Octets, it receives the raw bytes instead. A failed request returns an *apiv1.Error, or the error of ctx if
-// that was cancelled.
+// that was cancelled. While the cluster is busy, the request is repeated for up to five minutes.
 func (c *Client) Do(ctx context.Context, method, path string, in, out any) error {
+	return retryWhileBusy(ctx, func() error { return c.attempt(ctx, method, path, in, out) })
+}
+
+// attempt is Do without the retries for a busy cluster.
+func (c *Client) attempt(ctx context.Context, method, path string, in, out any) error {
 	if c.hosts != nil && !hostSpecific(path) {
 		return c.hosts.do(ctx, c, method, path, in, out)
 	}

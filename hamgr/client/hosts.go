@@ -117,7 +117,7 @@ func (h *Hosts) do(ctx context.Context, c *Client, method, path string, in, out 
 		if method == http.MethodGet && len(hosts) > 1 {
 			err = h.getWhileAlive(ctx, one, path, out)
 		} else {
-			err = one.Do(ctx, method, path, in, out)
+			err = one.attempt(ctx, method, path, in, out)
 		}
 		e, ok := errors.AsType[*apiv1.Error](err)
 		switch {
@@ -149,7 +149,7 @@ func (h *Hosts) getWhileAlive(ctx context.Context, c *Client, path string, out a
 		defer abandon()
 		h.probeUntilDead(request, c)
 	})
-	err := c.Do(request, http.MethodGet, path, nil, out)
+	err := c.attempt(request, http.MethodGet, path, nil, out)
 	abandon()
 	prober.Wait()
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {

@@ -54,6 +54,7 @@ type Endpoint struct {
 
 	door     door
 	open     sync.Map // connections of nodes that were accepted: their *tls.Conn
+	pools    sync.Map // the *pool of each peer address
 	standing atomic.Pointer[func(identity.Credential) identity.Standing]
 	refusals logs.Throttle
 }

@@ -35,6 +35,8 @@ const (
 	maxDependencyWait = 25 * time.Hour
 	// finalWritesWait is how long the replicas may take to receive the last writes of the stopped guests.
 	finalWritesWait = 10 * time.Second
+	// requestsPerHost limits the simultaneous requests for the guests of one host. A host that hangs delays no other.
+	requestsPerHost = 4
 )
 
 // The values of guestOutcome.Result.
@@ -88,6 +90,8 @@ type powerAll struct {
 	force   bool
 	timeout time.Duration // for each guest
 
+	slots sync.Map // by host: a channel with an element for each request in progress
+
 	printing sync.Mutex
 	printed  map[string]bool
 
@@ -101,6 +105,29 @@ type siteView struct {
 	guests []apiv1.HostGuest // of the hosts that have responded
 	asked  time.Time
 	err    error
+
+	// Each guest consults each view, so it must not have to search.
+	positions map[string]int  // in Protections, by guest
+	running   map[string]bool // the protected guests that libvirt reports as running
+}
+
+// index fills positions and running.
+func (v *siteView) index() {
+	v.positions, v.running = map[string]int{}, map[string]bool{}
+	for i := range v.Protections {
+		v.positions[v.Protections[i].Domain] = i
+	}
+	for _, g := range v.guests {
+		v.running[g.Domain] = v.running[g.Domain] || g.Protected && g.Running
+	}
+}
+
+// Guest is apiv1.Status.Guest, in constant time.
+func (v siteView) Guest(name string) (apiv1.ProtectionStatus, error) {
+	if i, ok := v.positions[name]; ok {
+		return v.Protections[i], nil
+	}
+	return v.Status.Guest(name)
 }
 
 // addAllFlag lets a command take --all instead of one guest.
@@ -279,9 +306,7 @@ func (r *powerAll) stopStep(ctx context.Context, t *guestTask, p apiv1.Protectio
 			"the stop of %s was abandoned: %s", p.Domain, p.Power.Abandoned).About(p.Domain)
 	case !t.requested:
 		r.say("%s: stopping on %s", p.Domain, p.Primary)
-		var now core.Protection
-		err := r.do(ctx, http.MethodPost, command.ProtectionPath(p.Domain)+"/stop",
-			apiv1.PowerRequest{Force: r.force}, &now)
+		now, err := r.send(ctx, p, "/stop", apiv1.PowerRequest{Force: r.force})
 		t.acted, t.requested, t.request = true, err == nil, now.Power
 		return mayPass(err)
 	}
@@ -304,9 +329,7 @@ func (r *powerAll) startStep(ctx context.Context, t *guestTask, p apiv1.Protecti
 	case isDown(p):
 		r.say("%s: starting on %s", p.Domain, p.Primary)
 		// The same route moves a guest that has started meanwhile, unless the destination is its own host.
-		var now core.Protection
-		err := r.do(ctx, http.MethodPost, command.ProtectionPath(p.Domain)+"/failover",
-			apiv1.FailoverRequest{To: p.Primary}, &now)
+		now, err := r.send(ctx, p, "/failover", apiv1.FailoverRequest{To: p.Primary})
 		t.acted, t.requested, t.startedAs = true, err == nil, now.Generation
 		return mayPass(err)
 	default:
@@ -314,6 +337,20 @@ func (r *powerAll) startStep(ctx context.Context, t *guestTask, p apiv1.Protecti
 		r.say("%s: waiting for %s to start or stop it", p.Domain, p.Primary)
 	}
 	return nil
+}
+
+// send posts a request about a guest as soon as its host has a free slot.
+func (r *powerAll) send(ctx context.Context, p apiv1.ProtectionStatus, path string, q any) (now core.Protection, _ error) {
+	stored, _ := r.slots.LoadOrStore(p.Primary, make(chan struct{}, requestsPerHost))
+	slots := stored.(chan struct{})
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-ctx.Done():
+		return now, ctx.Err()
+	}
+	err := r.do(ctx, http.MethodPost, command.ProtectionPath(p.Domain)+path, q, &now)
+	return now, err
 }
 
 func (t *guestTask) succeed(changed, unchanged string) {
@@ -462,6 +499,7 @@ func (r *powerAll) look(ctx context.Context, since time.Time) siteView {
 	if v.err = mayPass(err); command.ExitCode(err) == command.ExitUnreachable {
 		r.say("waiting for the cluster")
 	}
+	v.index()
 	r.view = v
 	return v
 }
@@ -483,11 +521,7 @@ func (v siteView) hostIsUp(name string) bool {
 }
 
 // runs reports whether libvirt confirms that the guest runs. After a boot of all hosts, its phase is outdated at first.
-func (v siteView) runs(p apiv1.ProtectionStatus) bool {
-	return slices.ContainsFunc(v.guests, func(g apiv1.HostGuest) bool {
-		return g.Domain == p.Domain && g.Protected && g.Running
-	})
-}
+func (v siteView) runs(p apiv1.ProtectionStatus) bool { return v.running[p.Domain] }
 
 // isUp reports whether the guest runs, and is neither starting nor stopping.
 func (v siteView) isUp(p apiv1.ProtectionStatus) bool {

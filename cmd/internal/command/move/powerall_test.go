@@ -281,3 +281,29 @@ func TestErrorNamesItsGuestOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestAllLimitsItsRequestsPerHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		sent := 0
+		r := &powerAll{do: func(context.Context, string, string, any, any) error {
+			mu.Lock()
+			sent++
+			mu.Unlock()
+			time.Sleep(10 * time.Second)
+			return nil
+		}}
+		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		var all sync.WaitGroup
+		for i := range 100 {
+			var p apiv1.ProtectionStatus
+			p.Primary = fmt.Sprint("h", i%2)
+			all.Go(func() { _, _ = r.send(ctx, p, "/stop", nil) })
+		}
+		all.Wait()
+		if want := 2 * 2 * requestsPerHost; sent != want {
+			t.Errorf("got %d requests for two hosts in two rounds, want %d", sent, want)
+		}
+	})
+}

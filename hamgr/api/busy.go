@@ -1,0 +1,50 @@
+package api
+
+import (
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// This file limits the requests that scripts and timers send for many guests at once, so that the leader has time for
+// heartbeats, Raft and failovers. Those are never limited, and neither are moves or the hosts' own commands. Each kind
+// of request has its own limit, so a flood of one kind delays no other.
+
+const (
+	// maxBulkRequests is how many requests of one kind the leader handles at the same time.
+	maxBulkRequests = 16
+	// maxQueueTime is how long a further one waits. A node that has forwarded it must still be waiting for the response.
+	maxQueueTime = time.Second
+)
+
+// limited returns h with a limit of its own. kind names its requests in the plural.
+func (s *Server) limited(kind string, h handler) handler {
+	slots := make(chan struct{}, maxBulkRequests)
+	return func(r *http.Request, in json.RawMessage) (any, error) {
+		select {
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+			return h(r, in)
+		case <-r.Context().Done():
+			return nil, r.Context().Err()
+		case <-time.After(maxQueueTime):
+			// Older nodes and commands know this code, and repeat the request.
+			return nil, apiv1.Failure(apiv1.CodeUnreachable, "nothing was changed; try again later",
+				"the leader %s is busy with %d other %s", s.Node, maxBulkRequests, kind).WithDetail(apiv1.DetailBusy)
+		}
+	}
+}
+
+// limitingStarts limits the requests to start a guest that is off. They share their route with moves and failovers.
+func (s *Server) limitingStarts(h handler) handler {
+	limited := s.limited("starts", h)
+	return func(r *http.Request, in json.RawMessage) (any, error) {
+		if s.Cluster.State().Protections[r.PathValue("domain")].Phase == core.Off {
+			return limited(r, in)
+		}
+		return h(r, in)
+	}
+}

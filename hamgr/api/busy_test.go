@@ -1,0 +1,99 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// standIn is a node h1 without a network, whose leader and state a test sets.
+type standIn struct {
+	Cluster
+	state core.State
+	term  atomic.Int32 // h1 always leads, but its name for the leader changes with this
+}
+
+func (c *standIn) State() core.State        { return c.state }
+func (c *standIn) IsLeader() bool           { return true }
+func (c *standIn) Leader() (string, string) { return string('a' + c.term.Load()), "" }
+
+func TestExcessStartsAreBusyButFailoversAreNot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var off core.Protection
+		off.Phase = core.Off
+		s := &Server{Node: "h1", Cluster: &standIn{state: core.State{Protections: map[string]core.Protection{"off": off}}}}
+		h := s.limitingStarts(func(*http.Request, json.RawMessage) (any, error) {
+			time.Sleep(time.Minute)
+			return nil, nil
+		})
+		call := func(ctx context.Context, guest string) error {
+			r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
+			r.SetPathValue("domain", guest)
+			_, err := h(r, nil)
+			return err
+		}
+		for range maxBulkRequests {
+			go call(t.Context(), "off")
+		}
+		synctest.Wait()
+
+		err := call(t.Context(), "off")
+		wantError(t, err, apiv1.CodeUnreachable, 5, "the leader h1 is busy with 16 other starts")
+		if got := apiv1.DetailOf(err); got != apiv1.DetailBusy {
+			t.Errorf("got the detail %q, want busy", got)
+		}
+		left, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := call(left, "off"); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v for a caller who has left", err)
+		}
+		check.Must(t, call(t.Context(), "running"))
+		check.Must(t, call(t.Context(), "off")) // The slots are free again.
+	})
+}
+
+func TestBusyIsPassedOnWithoutRetries(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	var requests atomic.Int32
+	busy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		reply(w, nil, apiv1.Failure(apiv1.CodeUnreachable, "", "busy").WithDetail(apiv1.DetailBusy))
+	}))
+	defer busy.Close()
+	w.set(func() { w.nodes["h1"].http = busy })
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/plan", nil)
+	if _, err := w.nodes["h2"].server.lead(true, nil)(r, nil); apiv1.DetailOf(err) != apiv1.DetailBusy || requests.Load() != 1 {
+		t.Errorf("got %v after %d requests, want busy after one", err, requests.Load())
+	}
+}
+
+func TestRetriesBackOffUntilTheLeaderChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, began := &standIn{}, time.Now()
+		const change = 3 * time.Second
+		time.AfterFunc(change, func() { c.term.Add(1) })
+		var before, soonAfter int
+		_, err := (&Server{Node: "h1", Cluster: c}).lead(false, func(*http.Request, json.RawMessage) (any, error) {
+			if at := time.Since(began); at < change {
+				before++
+			} else if at < change+100*time.Millisecond {
+				soonAfter++
+			}
+			return nil, apiv1.Failure(apiv1.CodeNotLeader, "", "h1 is no longer the leader")
+		})(httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", nil), nil)
+		wantError(t, err, apiv1.CodeUnreachable, 5, "no longer the leader")
+		if before != 8 || soonAfter != 3 {
+			t.Errorf("got %d attempts before the change and %d right after it, want 8 and 3", before, soonAfter)
+		}
+	})
+}

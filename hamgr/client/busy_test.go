@@ -1,0 +1,70 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/transport"
+)
+
+var errBusy = apiv1.Failure(apiv1.CodeUnreachable, "", "the leader is busy").WithDetail(apiv1.DetailBusy)
+
+func TestBusyRequestIsRepeatedUnlessForwarded(t *testing.T) {
+	responses := make(chan *apiv1.Error, 2)
+	responses <- errBusy
+	responses <- errBusy
+	server, _ := fakeHost(t, func(w http.ResponseWriter, _ *http.Request) {
+		if len(responses) > 0 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			_ = json.NewEncoder(w).Encode(map[string]any{"error": <-responses})
+		}
+	})
+	c := NewClient(server.URL, nil)
+	if _, err := c.SendOn(t.Context(), http.MethodPost, "/v1/plan", nil, nil); apiv1.DetailOf(err) != apiv1.DetailBusy {
+		t.Errorf("got %v for a forwarded request, want busy", err)
+	}
+	if err := c.Do(t.Context(), http.MethodPost, "/v1/plan", nil, nil); err != nil {
+		t.Errorf("got %v, want success at the second attempt", err)
+	}
+}
+
+func TestBusyRetriesBackOffAndEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, attempts, pauses := time.Now(), 0, map[time.Duration]bool{}
+		last := began
+		err := retryWhileBusy(t.Context(), func() error {
+			attempts, pauses[time.Since(last)], last = attempts+1, true, time.Now()
+			return errBusy
+		})
+		if took := time.Since(began); !errors.Is(err, errBusy) || took < busyLimit || took > busyLimit+maxBusyPause {
+			t.Errorf("got %v after %v, want busy after %v", err, took, busyLimit)
+		}
+		if attempts > 130 || len(pauses) < 20 {
+			t.Errorf("got %d attempts with %d different pauses, want at most 130 with random pauses", attempts, len(pauses))
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began = time.Now()
+		if err := retryWhileBusy(ctx, func() error { return errBusy }); !errors.Is(err, errBusy) || time.Since(began) != time.Second {
+			t.Errorf("got %v after %v, want busy at the caller's deadline", err, time.Since(began))
+		}
+		ctx, cancel = context.WithCancel(t.Context())
+		if err := retryWhileBusy(ctx, func() error { cancel(); return errBusy }); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v after an interruption", err)
+		}
+	})
+}
+
+func TestPeerWithoutConnectionIsUnreachable(t *testing.T) {
+	err := NewPeerClient(&transport.Endpoint{}, "").Do(t.Context(), http.MethodPost, "/v1/propose", nil, nil)
+	if !NotRunning(err) {
+		t.Errorf("got %v, want an error that shows that nothing was sent", err)
+	}
+}
