@@ -48,3 +48,16 @@ func (s *Server) limitingStarts(h handler) handler {
 		return h(r, in)
 	}
 }
+
+// limitingClaims limits the requests for claims to backups. The end of a claim is exempt, because an older command
+// would not repeat it, and another host would then repeat the backup.
+func (s *Server) limitingClaims(h handler) handler {
+	limited := s.limited("claims to backups", h)
+	return func(r *http.Request, in json.RawMessage) (any, error) {
+		var q apiv1.BackupClaimRequest
+		if json.Unmarshal(in, &q) == nil && q.End {
+			return h(r, in)
+		}
+		return limited(r, in)
+	}
+}

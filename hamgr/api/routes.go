@@ -12,8 +12,9 @@ import (
 // must return no secrets and change nothing, although explain does start test standbys.
 func (s *Server) routes() []route {
 	all := []route{
-		{"GET /v1/status", apiv1.Viewer, answer(s.status),
-			"Status: Get the status of the cluster, its hosts and its guests."},
+		{"GET /v1/status", apiv1.Viewer, answer(s.statusOrLocal),
+			"Status: Get the status of the cluster, its hosts and its guests. ?local: Ask no other node if this one " +
+				"is up to date. Statistics and the state of other hosts may then be missing."},
 		{"GET /v1/nodes", apiv1.Viewer, answer(s.nodes),
 			"[]NodeStatus: List the hosts and witnesses."},
 		{"GET /v1/health", apiv1.Viewer, answer(s.longPoll(s.health)),
@@ -42,7 +43,7 @@ func (s *Server) routes() []route {
 		{"GET /v1/guests/{domain}/disks", apiv1.Viewer, answer(s.disks),
 			"GuestDisks: Get the disk files that a guest last ran from. ?here: Look only on this host."},
 		{"GET /v1/protections/{domain}", apiv1.Viewer, answer(s.longPoll(s.guest)),
-			"Guest: Get the status of a protected guest."},
+			"Guest: Get the status of a protected guest. ?brief: Do not compare its QEMU with that of all hosts."},
 		{"GET /v1/protections/{domain}/copy", apiv1.Viewer, answer(s.longPoll(s.firstCopy)),
 			"FirstCopy: Get the progress of the initial sync. ?generation=N: The generation returned by POST " +
 				"/v1/protections. ?backup=NODE: The backup host returned by that request."},
@@ -90,7 +91,7 @@ func (s *Server) routes() []route {
 			"ChangeRequest -> core.Protection: Change a guest's protection policy. A mode change continues in the " +
 				"background. ?keep-protectable: Refuse to suspend replication if the guest could not get a new " +
 				"replica."},
-		{"DELETE /v1/protections/{domain}", apiv1.Operator, 
+		{"DELETE /v1/protections/{domain}", apiv1.Operator,
 			s.onLeader(s.limited("removals", onGuest(s.protection, s.unprotect))),
 			"core.Protection: Stop protecting a guest. ?force: Proceed even if the guest's host is unreachable."},
 		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(s.limitingStarts(onGuest(s.protection, s.failover))),
@@ -157,8 +158,11 @@ func (s *Server) routes() []route {
 				"when it is no longer read. ?here: Look only on this host."},
 		{"POST /v1/protections/{domain}/backup-report", onlyHosts, s.onAnyLeader(onGuest(s.protection, s.reportBackup)),
 			"BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
-		{"POST /v1/protections/{domain}/backup-claim", onlyHosts, s.onAnyLeader(taking(s.claimBackup)),
+		{"POST /v1/protections/{domain}/backup-claim", onlyHosts, s.onAnyLeader(s.limitingClaims(taking(s.claimBackup))),
 			"BackupClaimRequest -> BackupTurn: Ask whether a host should make the guest's scheduled backup."},
+		{"POST /v1/backup-claims", onlyHosts,
+			s.decided(maxState, s.lead(true, s.limitingClaims(taking(s.claimBackups)))),
+			"BackupShareRequest -> BackupShare: Ask for a host's share of the scheduled backups."},
 		{"POST /v1/snapshots/{id}", onlyHosts, answer(taking(s.readSnapshot)),
 			"SnapshotRead -> octets: Read checksums and blocks from a snapshot. ?node=NAME: The host that holds " +
 				"the snapshot."},

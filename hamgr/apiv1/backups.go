@@ -34,6 +34,23 @@ type BackupClaimRequest struct {
 	Written bool `json:"written,omitempty"`
 }
 
+// BackupShareRequest is a BackupClaimRequest for many guests. Repeating it renews all claims of the command.
+type BackupShareRequest struct {
+	BackupClaimRequest
+	// Guests are those that still need a backup, in the order in which Node would write them.
+	Guests []string `json:"guests"`
+	// Lacking lists those of Guests for which LacksNewest is true.
+	Lacking []string `json:"lacking,omitempty"`
+}
+
+// BackupShare is the response to a BackupShareRequest.
+type BackupShare struct {
+	// Turns has an entry for each guest that was decided. The others were left for the next request.
+	Turns map[string]BackupTurn `json:"turns"`
+	// AgainMS is the time after which to repeat the request, in milliseconds. It replaces that of each turn.
+	AgainMS int64 `json:"again_ms"`
+}
+
 // BackupTurn is the response to a BackupClaimRequest. If neither Granted nor Skip is set, the host must wait.
 type BackupTurn struct {
 	// Granted means that the host should make the backup.

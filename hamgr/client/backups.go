@@ -45,3 +45,8 @@ func (c *Client) ReportBackup(ctx context.Context, domain string, r apiv1.Backup
 func (c *Client) ClaimBackup(ctx context.Context, domain string, q apiv1.BackupClaimRequest) (apiv1.BackupTurn, error) {
 	return send[apiv1.BackupTurn](ctx, c, http.MethodPost, protectionPath(domain)+"/backup-claim", q)
 }
+
+// ClaimBackups is ClaimBackup for many guests. If a node is too old for it, the error has apiv1.DetailUnknownRoute.
+func (c *Client) ClaimBackups(ctx context.Context, q apiv1.BackupShareRequest) (apiv1.BackupShare, error) {
+	return send[apiv1.BackupShare](ctx, c, http.MethodPost, "/v1/backup-claims", q)
+}

@@ -28,7 +28,8 @@ type backupJob struct {
 	// The flags for scheduled backups.
 	all, nightly bool
 	oncePer      time.Duration
-	misplaced    error // if not nil, the backup is written, but counts as failed
+	node         string // this host's name, if it is known
+	misplaced    error  // if not nil, the backup is written, but counts as failed
 
 	// The flags for pruning.
 	policy archive.Policy
@@ -121,7 +122,7 @@ func (j *backupJob) subcommand(
 		if !isPlainBackup(args) {
 			j.guest, j.dir = args[0], args[1]
 			if c.Name() != "restore" { // restore prints its own warning.
-				j.warnIfOutdated(c.Context())
+				j.warnIfOutdated(c.Context(), j.guest)
 			}
 			return run(c)
 		}

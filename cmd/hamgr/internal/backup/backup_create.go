@@ -41,7 +41,7 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 	ctx := cmd.Context()
 	r, err := j.create(ctx)
 	if err != nil {
-		j.report(cmd, "", err)
+		_ = j.report(cmd, "", err)
 		return nil, err
 	}
 	if j.prunes(cmd) {
@@ -56,7 +56,7 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 		}
 	}
 	err = errors.Join(j.misplaced, err)
-	j.report(cmd, r.Dir, err)
+	_ = j.report(cmd, r.Dir, err)
 	return &r, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -24,17 +25,21 @@ func (j *backupJob) backups() (archive.Listing, error) {
 	return l, err
 }
 
-// warnIfOutdated warns if the directory has backups of the guest, but the cluster knows a newer one elsewhere.
-func (j *backupJob) warnIfOutdated(ctx context.Context) {
+// warnIfOutdated warns about each guest of which the directory has backups, if the cluster knows a newer one elsewhere.
+func (j *backupJob) warnIfOutdated(ctx context.Context, guests ...string) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	status, _ := j.Client().Status(ctx) // These commands also work without a cluster.
-	p, _ := status.Guest(j.guest)
-	newest := p.Backups.Newest
-	last, err := archive.Last(j.dir, j.guest, false)
-	if err == nil && newest.Path != "" && last.Name() < filepath.Base(newest.Path) {
-		j.warn("%s has only older backups of %s here, which no other host prunes; the newest is %s on %s",
-			j.dir, j.guest, newest.Path, newest.Node)
+	status, _ := j.localStatus(ctx) // These commands also work without a cluster.
+	for _, guest := range guests {
+		p, _ := status.Guest(guest)
+		newest := p.Backups.Newest
+		if _, err := os.Stat(filepath.Join(j.dir, filepath.Base(newest.Path))); err == nil {
+			continue // Listing a shared directory for each guest would take hours.
+		}
+		if last, err := archive.Last(j.dir, guest, false); err == nil && last.Name() < filepath.Base(newest.Path) {
+			j.warn("%s has only older backups of %s here, which no other host prunes; the newest is %s on %s",
+				j.dir, guest, newest.Path, newest.Node)
+		}
 	}
 }
 

@@ -27,12 +27,13 @@ var (
 type scheduleHost struct {
 	*backupHost
 	written map[string]bool // by the guests whose claims have ended
+	asked   map[string]int  // the number of requests for each guest alone
 }
 
 // newScheduleHost gives each guest its responses in order, and repeats the last one. A guest without any is in a
-// cluster that does not know claims.
+// cluster that does not know claims. Like an older leader, the host answers only for one guest at a time.
 func newScheduleHost(t *testing.T, turns map[string][]apiv1.BackupTurn) *scheduleHost {
-	h := &scheduleHost{newBackupHost(t), map[string]bool{}}
+	h := &scheduleHost{newBackupHost(t), map[string]bool{}, map[string]int{}}
 	status := apiv1.Status{Node: "h1", Index: 1, Protections: make([]apiv1.ProtectionStatus, 1)}
 	status.Protections[0].Domain = "diskless"
 	for guest := range turns {
@@ -45,6 +46,7 @@ func newScheduleHost(t *testing.T, turns map[string][]apiv1.BackupTurn) *schedul
 		var q apiv1.BackupClaimRequest
 		json.NewDecoder(r.Body).Decode(&q)
 		guest := r.PathValue("guest")
+		h.asked[guest]++
 		if q.End {
 			h.written[guest] = q.Written
 		}
@@ -86,7 +88,7 @@ func TestBackupAllSharesTheWork(t *testing.T) {
 	})
 	h.want(1, "backup --all DIR --once-per 24h", "mine is backed up", "orphan is backed up", "older is backed up",
 		"theirs is skipped: h3 backed it up", "solo failed: solo has no complete replica", "failed for 1 of 5 guests")
-	h.wantWritten(map[string]bool{"mine": true, "orphan": true, "older": true, "theirs": false, "solo": false})
+	h.wantWritten(map[string]bool{"mine": true, "orphan": true, "older": true, "solo": false})
 	if dirs, _ := filepath.Glob(h.dir + "/*"); len(dirs) != 3 {
 		t.Errorf("got the backups %q, want three", dirs)
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/moby/sys/mountinfo"
 
 	"github.com/hamgr/hamgr/hamgr/archive"
-	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // This file notices that a scheduled backup lands beside a share that is not mounted. The sign is that the guest's
@@ -25,20 +24,18 @@ var errMisplaced = errors.New("this host no longer finds the previous backup")
 // mountUnitDirs contain the mount units of the administrator, and those that systemd generates from /etc/fstab.
 var mountUnitDirs = []string{unitDir, "/run/systemd/generator"}
 
-// newest returns where the guest's newest backup is, and whether the directory should have it, but lacks it on this
-// host.
-func (r *backupRun) newest(guest string) (place core.BackupPlace, lacks bool) {
-	p, _ := r.status.Guest(guest) // An unprotected guest has no known backup.
-	_, err := os.Stat(p.Backups.Newest.Path)
-	return p.Backups.Newest, filepath.Dir(p.Backups.Newest.Path) == r.claim.Dir && errors.Is(err, fs.ErrNotExist)
+// lacksNewest reports whether the directory should have the guest's newest backup, but lacks it on this host.
+func (r *backupRun) lacksNewest(g *queuedGuest) bool {
+	_, err := os.Stat(g.newest.Path)
+	return filepath.Dir(g.newest.Path) == r.claim.Dir && errors.Is(err, fs.ErrNotExist)
 }
 
 // checkPlace returns errMisplaced if the backup that is about to be written must not clear the guest's alarm.
-func (r *backupRun) checkPlace(guest string) error {
-	newest, lacks := r.newest(guest)
-	if !lacks {
+func (r *backupRun) checkPlace(g *queuedGuest) error {
+	if !r.lacksNewest(g) {
 		return nil
 	}
+	guest, newest := g.name, g.newest
 	misplaced := fmt.Errorf("%s was backed up, but %w %s", guest, errMisplaced, newest.Path)
 	if point := missingMount(r.claim.Dir); point != "" {
 		return fmt.Errorf("%w, because %s is not mounted", misplaced, point)
@@ -60,7 +57,7 @@ func (r *backupRun) checkPlace(guest string) error {
 func (r *backupRun) hasFailed(guest string) bool {
 	ctx, cancel := cleanupContext(r.cmd.Context())
 	defer cancel()
-	status, err := r.cluster.Status(ctx)
+	status, err := r.job.localStatus(ctx)
 	p, _ := status.Guest(guest)
 	return err != nil || p.Backups.Failed != ""
 }

@@ -29,6 +29,8 @@ type backupHost struct {
 	addedVDB bool // to the persistent definition
 	reports  []apiv1.BackupReport
 	status   apiv1.Status
+
+	statusRequests int
 }
 
 func newBackupHost(t *testing.T) *backupHost {
@@ -43,6 +45,7 @@ func newBackupHost(t *testing.T) *backupHost {
 	})
 
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) {
+		h.statusRequests++
 		_ = json.NewEncoder(w).Encode(h.status)
 	})
 	var p apiv1.ProtectionStatus

@@ -36,7 +36,7 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		cmd.SetContext(ctx)
 	}
 
-	j.warnIfOutdated(cmd.Context())
+	j.warnIfOutdated(cmd.Context(), j.guest)
 	b, err := j.chooseBackup()
 	if err != nil {
 		return err
