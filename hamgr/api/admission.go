@@ -127,7 +127,10 @@ func (a *admission) place(ctx context.Context) error {
 	if err := checkPinned(a.st, a.p); err != nil || a.p.Phase == core.Off {
 		return err
 	}
-	backup, why := a.bestBackup(ctx, a.st, a.p)
+	backup, why, err := a.bestBackup(ctx, a.st, a.p, nil)
+	if err != nil {
+		return err
+	}
 	if backup == "" {
 		return a.noBackupHost(why)
 	}

@@ -14,14 +14,14 @@
 //
 // Start with routes.go, which leads to each route's handler.
 //
-//	serving           server.go, route.go, forward.go, longpoll.go, agent.go
+//	serving           server.go, route.go, forward.go, longpoll.go, busy.go, agent.go
 //	access            access.go, caller.go, credential.go, limits.go, seal*.go
-//	protecting        protect*.go, admission*.go, policy.go, change.go, placement.go, orders.go
+//	protecting        protect*.go, admission*.go, policy.go, change.go, placement.go, inquiry.go, capacity.go, orders.go
 //	planned work      move*.go, drain.go, plan.go, estimate.go
 //	stops and starts  power.go, off.go, lost.go, startorder.go
 //	disks             guestdisks.go, disk*.go, newestdisks.go, diverged.go, grow.go
 //	backups           snapshots.go, backup*.go
-//	reporting         status.go, explain.go, waiting.go, evaluators.go, metrics.go, alarms.go
+//	reporting         *status.go, explain.go, waiting.go, evaluators.go, metrics.go, alarms.go
 //	without a leader  stale.go, lastknown.go
 //	the cluster       managers.go, state.go, reload.go, hostevent*.go, chaos*.go
 package api

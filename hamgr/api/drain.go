@@ -104,20 +104,11 @@ func (s *Server) mustStay(ctx context.Context, st core.State, e hostEvent, now t
 			return name + " is drained or shutting down"
 		}
 	}
-	v := s.View()
-	v.Unfit = s.askForGuestsOf(ctx, st, e.Host)
-	return core.WhyNotDrained(st, v, e.Host)
-}
-
-// askForGuestsOf has all hosts say which of the guests and replicas of one they could take.
-func (s *Server) askForGuestsOf(ctx context.Context, st core.State, host string) (unfit func(core.Protection, string) (string, bool)) {
-	unfit = s.View().Unfit // as of now: answers do not count for long
-	eachGuest(st, func(p core.Protection) {
-		if p.Phase == core.Protected && (p.Primary == host || p.Backup == host) {
-			s.askCandidates(ctx, st, p)
-		}
-	})
-	return unfit
+	q := s.newInquiry(st, func(name string) (core.Protection, bool) { return st.Protections[name], true })
+	q.avoidSilent = true
+	var why string
+	q.settle(ctx, s.View(), func(v core.View) { why = core.WhyNotDrained(st, v, e.Host) })
+	return why
 }
 
 // failOverFrom has the guests of a drained host go on from their last checkpoint, where nothing is lost by that. The others are handed

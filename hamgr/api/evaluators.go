@@ -18,16 +18,17 @@ func (s *Server) health(r *http.Request) (evaluator, error) {
 			"the guest's name is empty")
 	}
 	watch := apiv1.WatchHealth(domain, apiv1.SettledAfter)
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
-		h, err := watch(st)
+	return func() (apiv1.Stamped, bool, error) {
+		h, err := watch(s.recentStatus())
 		return h, h.Settled, err
 	}, nil
 }
 
 // guest evaluates the status of one guest. The response is never final.
 func (s *Server) guest(r *http.Request) (evaluator, error) {
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
-		p, err := st.Guest(r.PathValue("domain"))
+	current := s.followGuest(r, r.URL.Query().Has("brief"))
+	return func() (apiv1.Stamped, bool, error) {
+		p, err := current()
 		return apiv1.GuestOf(p), false, err
 	}, nil
 }
@@ -41,8 +42,9 @@ func (s *Server) firstCopy(r *http.Request) (evaluator, error) {
 		return nil, err
 	}
 	var watch func(apiv1.ProtectionStatus) apiv1.FirstCopy
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
-		p, err := st.Guest(r.PathValue("domain"))
+	current := s.followGuest(r, true)
+	return func() (apiv1.Stamped, bool, error) {
+		p, err := current()
 		if err != nil {
 			return nil, false, err
 		}
@@ -67,7 +69,8 @@ func (s *Server) drained(r *http.Request) (evaluator, error) {
 		}
 		return s.copies.get(node, st.Index, func() []string { return s.copiesOn(node, st) })
 	})
-	return func(st apiv1.Status) (apiv1.Stamped, bool, error) {
+	return func() (apiv1.Stamped, bool, error) {
+		st := s.recentStatus()
 		d, err := watch(st)
 		if err != nil {
 			return nil, false, err

@@ -72,9 +72,9 @@ func (s *Server) pollUntil(r *http.Request, check func() (done bool, err error))
 	return err
 }
 
-// evaluator derives a response from the cluster's status, and reports whether that response is final. Each request has
+// evaluator derives a response from the current status, and reports whether that response is final. Each request has
 // its own evaluator, because the response can depend on earlier statuses.
-type evaluator func(apiv1.Status) (answer apiv1.Stamped, final bool, err error)
+type evaluator func() (answer apiv1.Stamped, final bool, err error)
 
 // longPoll returns a handler that evaluates the status until the response is final, or differs from the one that the
 // parameter since identifies.
@@ -87,7 +87,7 @@ func (s *Server) longPoll(newEvaluator func(*http.Request) (evaluator, error)) h
 		since := r.URL.Query().Get("since")
 		var answer apiv1.Stamped
 		err = s.pollUntil(r, func() (final bool, err error) {
-			answer, final, err = evaluate(s.recentStatus())
+			answer, final, err = evaluate()
 			if err != nil {
 				return false, err
 			}

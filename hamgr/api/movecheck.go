@@ -65,9 +65,10 @@ func (s *Server) checkDestination(ctx context.Context, p core.Protection, to str
 	if err := checkPinned(s.Cluster.State(), p); err != nil {
 		return err
 	}
-	if backup, why := s.bestBackup(ctx, s.Cluster.State(), p); backup == "" {
+	backup, why, err := s.bestBackup(ctx, s.Cluster.State(), p, nil)
+	if backup == "" && err == nil {
 		return apiv1.Failure(apiv1.CodeRefused, "fix the problem, or choose another host",
 			"%s cannot move to %s: %s", p.Domain, to, why)
 	}
-	return nil
+	return err
 }

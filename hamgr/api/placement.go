@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -12,17 +13,27 @@ import (
 // started may need a few seconds.
 const candidatesTimeout = 8 * time.Second
 
-// bestBackup asks the candidates and applies the leader's placement rules. It ignores heartbeats, because a host that
-// responds is alive and has checked its own free memory. If no host can take the replica, backup is empty.
-func (s *Server) bestBackup(ctx context.Context, st core.State, p core.Protection) (backup, why string) {
+// bestBackup applies the leader's placement rules, and asks the hosts that they choose. It ignores heartbeats, because a
+// host that responds is alive. If memoryFree is nil, each host only checks its own free memory. If no host can take the
+// replica, backup is empty. If that is unknown because hosts have not responded, the result is an error.
+func (s *Server) bestBackup(
+	ctx context.Context, st core.State, p core.Protection, memoryFree map[string]uint64,
+) (backup, why string, err error) {
 	v := s.View()
-	v.Alive, v.MemoryFree = s.askCandidates(ctx, st, p), nil
-	v.Dead = func(string) (bool, string) { return false, "" }
-	return core.ChooseBackup(st, v, p)
+	v.Alive, _ = s.reachableNodes(st)
+	v.MemoryFree, v.Dead = memoryFree, func(string) (bool, string) { return false, "" }
+	q := s.newInquiry(st, func(string) (core.Protection, bool) { return p, true })
+	q.avoidSilent = true
+	q.settle(ctx, v, func(v core.View) { backup, why = core.ChooseBackup(st, v, p) })
+	if backup == "" && q.has(unanswered) {
+		err = apiv1.Failure(apiv1.CodeFailed, "try again, or run hamgr check on these hosts",
+			"cannot tell whether a host can take %s: %s", p.Domain, why)
+	}
+	return backup, why, err
 }
 
-// askCandidates asks the possible backup hosts whether they can take the guest, and stores the answers in s.Candidates.
-// It returns all reachable hosts.
+// askCandidates asks all possible backup hosts whether they can take the guest, and stores the answers in s.Candidates.
+// It returns all reachable hosts. It is for explanations, which list every host; decisions use an inquiry.
 func (s *Server) askCandidates(ctx context.Context, st core.State, p core.Protection) []string {
 	ctx, cancel := context.WithTimeout(ctx, candidatesTimeout)
 	defer cancel()

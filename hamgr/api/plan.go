@@ -5,8 +5,9 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -57,16 +58,19 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work) ([]core.GuestPlan, e
 
 	s.preview(ctx, w, func(p core.Protection) string {
 		to := w.destination(p)
-		if to == "" || p.Phase == core.Off || p.Phase == core.Lost {
-			return ""
-		}
-		s.askCandidates(ctx, st, p)
-		if to == p.Primary && w.Drain != p.Primary {
+		if p.Phase == core.Off || p.Phase == core.Lost || to == p.Primary && w.Drain != p.Primary {
 			return ""
 		}
 		return to // For a guest without a backup host, this finds the causes of a reboot that hold for all hosts.
 	})
-	plans := append([]core.GuestPlan{}, w.run()...)
+	var plans []core.GuestPlan
+	s.newInquiry(st, func(name string) (core.Protection, bool) {
+		p := st.Protections[name]
+		return p, w.destination(p) != "" && p.Phase != core.Off && p.Phase != core.Lost
+	}).settle(ctx, w.view, func(v core.View) {
+		w.view = v
+		plans = append([]core.GuestPlan{}, w.run()...)
+	})
 
 	// Only the plan tells where a guest goes that has no replica yet, or that gets another one first.
 	others := map[string]string{}
@@ -85,23 +89,29 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work) ([]core.GuestPlan, e
 	return plans, nil
 }
 
-// preview asks the guests' hosts about their moves. destination is called concurrently, and returns "" to skip a guest.
+// preview asks the guests' hosts about their moves. destination returns "" to skip a guest.
 func (s *Server) preview(ctx context.Context, w *planning, destination func(core.Protection) string) {
-	var mu sync.Mutex // guards w.previews
-	eachGuest(w.st, func(p core.Protection) {
+	var all errgroup.Group
+	all.SetLimit(guestsAtOnce)
+	answers := map[string]*preview{}
+	for _, p := range w.st.Protections {
 		to := destination(p)
 		if to == "" || !p.Disks && p.Mode != core.ModeRestart {
-			return
+			continue
 		}
-		answer, err := s.host(p.Primary).PreviewMove(ctx, p.Domain, to)
-		if err != nil && p.Mode == core.ModeRestart {
-			answer.Reboot = "hamgr cannot tell whether it can be migrated live: " + err.Error()
-		}
-
-		mu.Lock()
-		defer mu.Unlock()
-		w.previews[p.Domain] = preview{answer, to}
-	})
+		answer, host, name, restarts := &preview{to: to}, p.Primary, p.Domain, p.Mode == core.ModeRestart
+		answers[name] = answer
+		all.Go(func() (err error) {
+			if answer.MovePreview, err = s.host(host).PreviewMove(ctx, name, to); err != nil && restarts {
+				answer.Reboot = "hamgr cannot tell whether it can be migrated live: " + err.Error()
+			}
+			return nil
+		})
+	}
+	_ = all.Wait() // No function returns an error.
+	for name, answer := range answers {
+		w.previews[name] = *answer
+	}
 }
 
 func (w *planning) validate() error {

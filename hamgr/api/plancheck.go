@@ -62,21 +62,17 @@ func (s *Server) backupAfter(
 	ctx context.Context, st core.State, p core.Protection, reserved map[string]uint64,
 ) (string, error) {
 	p.Backup = ""
-	alive := s.askCandidates(ctx, st, p)
-	v := s.View()
 	left := map[string]uint64{}
-	for host, free := range v.MemoryFree {
+	for host, free := range s.View().MemoryFree {
 		left[host] = free - min(free, reserved[host])
 	}
-	v.Alive, v.MemoryFree = alive, left
-	v.Dead = func(string) (bool, string) { return false, "" }
-	backup, why := core.ChooseBackup(st, v, p)
-	if backup == "" {
+	backup, why, err := s.bestBackup(ctx, st, p, left)
+	if backup == "" && err == nil {
 		return "", apiv1.Failure(apiv1.CodeRefused,
 			"add memory or a host, or use mode restart, which needs no memory for the replica",
 			"no backup host for %s after the other guests of the plan are protected: %s", p.Domain, why)
 	}
-	return backup, nil
+	return backup, err
 }
 
 func (s *Server) checkChangeStep(ctx context.Context, st core.State, p core.Protection, q apiv1.ChangeRequest) error {

@@ -32,8 +32,9 @@ func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	shortages := core.NewShortages(st, s.View(), a.p)
 	if r.URL.Query().Has("keep-room") {
-		if err := s.checkCapacity(ctx, st, a.p); err != nil {
+		if err := s.checkCapacity(ctx, st, a.p, shortages); err != nil {
 			return nil, err
 		}
 	}
@@ -50,12 +51,11 @@ func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 		}
 	}
 
-	shortages := texts(core.NewShortages(st, s.View(), a.p))
 	if err := s.agree(ctx, c); err != nil {
 		return nil, err
 	}
 	agreed := s.Cluster.State()
-	warnings := slices.Concat(texts(s.futureLimits(agreed, q.Domain)), shortages, a.warnings().Texts())
+	warnings := slices.Concat(texts(s.futureLimits(agreed, q.Domain)), texts(shortages), a.warnings().Texts())
 	return apiv1.Protected{Protection: agreed.Protections[q.Domain], Warning: strings.Join(warnings, "; "), Differences: a.differences(ctx)}, nil
 }
 

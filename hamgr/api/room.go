@@ -7,7 +7,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// roomCacheTime is how long the hosts' capacities are cached. They change slowly, and each request needs a connection.
+// roomCacheTime is how long the hosts' capacities are cached. They change slowly, and every host must be asked.
 const roomCacheTime = 5 * time.Second
 
 // addRoom adds each host's capacity to the list.

@@ -34,7 +34,7 @@ func (s *Server) mayGiveUpReplica(ctx context.Context, p core.Protection) error 
 		p.Phase, p.Backup = core.Solo, ""
 		st.Protections = maps.Clone(st.Protections)
 		st.Protections[p.Domain] = p
-		_, why = s.bestBackup(ctx, st, p)
+		_, why, _ = s.bestBackup(ctx, st, p, nil) // The replica also stays if that is unknown, and why says so.
 	}
 	if why != "" {
 		return apiv1.Failure(apiv1.CodeRefused, "fix that first, or pass --force to give up the replica anyway",

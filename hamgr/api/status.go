@@ -63,19 +63,7 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 		stats = map[string]map[string]apiv1.Stats{s.Node: s.Host.Stats()}
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
-		p := apiv1.ProtectionStatus{Protection: st.Protections[name]}
-		if p.Prefer == "" {
-			p.PreferRemoved = stored.Protections[name].Prefer
-		}
-		if p.Phase == core.Solo {
-			p.Reason = st.Because(p.Protection)
-		}
-		if x, ok := stats[p.Primary][name]; ok {
-			replica := stats[p.Backup][name]
-			x.ReplicaDisk, x.Seed = replica.ReplicaDisk, replica.Seed
-			p.Stats = &x
-		}
-		out.Protections = append(out.Protections, p)
+		out.Protections = append(out.Protections, guestEntry(stored, st.Protections[name], stats))
 	}
 	s.markWaiting(st, out.Protections)
 	markOutdated(out.Nodes, out.Protections)
