@@ -72,7 +72,7 @@ func TestBorrowedStateNeverGoesBackwards(t *testing.T) {
 	m.borrow(&core.State{Index: 5, GenerationFloor: 9})
 	m.borrow(&core.State{Index: 4})
 	want(5, 0)
-	m.StoreConfiguration(3, raft.Configuration{})
+	m.Apply(&raft.Log{Index: 3, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(raft.Configuration{})})
 	want(5, 3)
 	m.Apply(&raft.Log{Index: 5, Data: []byte("{}")})
 	want(5, 5)

@@ -41,27 +41,46 @@ func newMachine(applied func(uint64, core.Event)) *machine {
 }
 
 // Apply is raft.FSM's: nil, or the error of core.Apply for the proposer.
-func (m *machine) Apply(l *raft.Log) any {
+func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0] }
+
+// ApplyBatch implements raft.BatchingFSM. It publishes one state for all entries that Raft has committed together,
+// because each published state needs its own copy of all protections. The results are those of Apply.
+//
+// What Raft has agreed on about its own configuration is part of the state, in the order of the log.
+func (m *machine) ApplyBatch(entries []*raft.Log) []any {
+	batch, results := core.NewBatch(*m.logged.Load()), make([]any, len(entries))
+	var recorded []core.Event
+	for i, l := range entries {
+		switch l.Type {
+		case raft.LogConfiguration:
+			batch.SetManagers(l.Index, voters(raft.DecodeConfiguration(l.Data)))
+		case raft.LogCommand:
+			event, err := m.applyCommand(batch, l)
+			if results[i] = err; event.Kind != "" {
+				recorded = append(recorded, event)
+			}
+		}
+	}
+	next := batch.State()
+	m.publish(&next)
+	for _, event := range recorded {
+		m.applied(event.Index, event)
+	}
+	return results
+}
+
+func (m *machine) applyCommand(batch *core.Batch, l *raft.Log) (core.Event, error) {
 	var c core.Command
 	if err := json.Unmarshal(l.Data, &c); err != nil {
-		return fmt.Errorf("%w: log entry %d: %w", core.ErrBadCommand, l.Index, err)
+		return core.Event{}, fmt.Errorf("%w: log entry %d: %w", core.ErrBadCommand, l.Index, err)
 	}
-	old := m.logged.Load()
-	next := *old
-	err := core.Apply(&next, l.Index, c)
-	m.publish(&next)
+	event, err := batch.Apply(l.Index, c)
 	if errors.Is(err, core.ErrUnknownKind) {
 		m.notUnderstood(c.Kind, err)
 	} else {
 		m.notUnderstood(c.Kind, unknownField(l.Data, &core.Command{}))
 	}
-	if err != nil {
-		return err
-	}
-	if n := len(next.Events); n > 0 && next.Events[n-1].Index == l.Index {
-		m.applied(l.Index, next.Events[n-1])
-	}
-	return nil
+	return event, err
 }
 
 // notUnderstood says, once for each kind of command, that this node makes something else of it than newer ones. Those propose

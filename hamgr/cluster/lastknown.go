@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"errors"
-
 	"github.com/hashicorp/raft"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -24,11 +22,9 @@ func (c *Cluster) LastKnown() core.State {
 	}
 	m := newMachine(func(uint64, core.Event) {})
 	m.publish(applied)
-	for i := applied.Index + 1; i <= last; i++ {
-		// Entries between the last command and a snapshot may have been compacted. They do not change the state.
-		if err := m.replay(c.store.logs, i); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-			return *m.state.Load()
-		}
+	// Entries between the last command and a snapshot may have been compacted. They do not change the state.
+	if m.replay(c.store.logs, applied.Index+1, last, raft.ErrLogNotFound) != nil {
+		return *m.state.Load()
 	}
 	o.replayed, o.upTo = *m.state.Load(), last
 	return o.replayed

@@ -103,14 +103,6 @@ func (c *Cluster) await(ctx context.Context, f func() error) error {
 	}
 }
 
-// StoreConfiguration is raft.ConfigurationStore's: what Raft has agreed on about itself is
-// part of the state, in the order of the log.
-func (m *machine) StoreConfiguration(index uint64, conf raft.Configuration) {
-	next := *m.logged.Load()
-	core.SetManagers(&next, index, voters(conf))
-	m.publish(&next)
-}
-
 // voters are the managers of a configuration, with their addresses, without port.
 func voters(conf raft.Configuration) map[string]string {
 	out := map[string]string{}

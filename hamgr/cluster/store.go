@@ -182,25 +182,21 @@ func (s *store) readLog(m *machine, after uint64) error {
 	if last > after && first > after+1 {
 		return fmt.Errorf("the log begins with entry %d, the snapshot ends with %d", first, after)
 	}
-	for i := after + 1; i <= last; i++ {
-		if err := m.replay(s.wal, i); err != nil {
-			return err
-		}
-	}
-	return nil
+	return m.replay(s.wal, after+1, last, nil)
 }
 
-// replay applies one entry of a log, whether it was committed or not.
-func (m *machine) replay(logs raft.LogStore, index uint64) error {
-	var entry raft.Log
-	if err := logs.GetLog(index, &entry); err != nil {
-		return fmt.Errorf("log entry %d: %w", index, err)
-	}
-	switch entry.Type {
-	case raft.LogCommand:
-		m.Apply(&entry) // what was refused then is refused now
-	case raft.LogConfiguration:
-		m.StoreConfiguration(index, raft.DecodeConfiguration(entry.Data))
+// replay applies entries of a log, whether they were committed or not. What was refused then is refused now. It stops
+// at an entry that it cannot read, unless the error is the tolerated one.
+func (m *machine) replay(logs raft.LogStore, first, last uint64, tolerated error) error {
+	var entries []*raft.Log
+	defer func() { m.ApplyBatch(entries) }()
+	for index := first; index <= last; index++ {
+		entry := &raft.Log{}
+		if err := logs.GetLog(index, entry); err == nil {
+			entries = append(entries, entry)
+		} else if !errors.Is(err, tolerated) {
+			return fmt.Errorf("log entry %d: %w", index, err)
+		}
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func advance(s *State, c Command, step step) (Event, error) {
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation - 1 // the generation of the stale replica that is booted
 	}
-	s.Protections = with(s.Protections, p.Domain, p)
+	s.put(p)
 	event.Domain, event.Generation = p.Domain, p.Generation
 	return event, nil
 }

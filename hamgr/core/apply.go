@@ -20,17 +20,24 @@ const DefaultEpoch = 25 * time.Millisecond
 // Apply replaces maps and slices and never writes into them: a plain copy of the State
 // taken before remains a valid snapshot, without a lock, for as long as anyone reads it.
 func Apply(s *State, index uint64, c Command) error {
-	next := *s
-	s.Index, next.Index = index, index
+	_, err := s.applyOwned(index, c)
+	s.ownsProtections = false
+	return err
+}
+
+// applyOwned is Apply, but keeps the right to write into s.Protections once it has copied them. See Batch.
+func (s *State) applyOwned(index uint64, c Command) (recorded Event, err error) {
+	s.Index = index
 	if s.isObsolete(c) {
-		return nil
+		return Event{}, nil
 	}
+	before, next := s.before(c), *s
 	event, changed, err := apply(&next, c)
 	if err != nil {
-		return err
+		return Event{}, err
 	}
-	next.trackWork(*s, c)
-	if changed && !s.repeatsEvent(c) {
+	next.trackWork(before, c)
+	if changed && !before.repeatsEvent(c) {
 		if c.Kind.NewOwner() {
 			next.OwnersIndex = index
 		}
@@ -40,9 +47,10 @@ func Apply(s *State, index uint64, c Command) error {
 		if c.Keep {
 			next.keep(c, event)
 		}
+		recorded = event
 	}
 	*s = next
-	return nil
+	return recorded, nil
 }
 
 func apply(s *State, c Command) (event Event, changed bool, err error) {
@@ -110,7 +118,7 @@ func register(s *State, c Command) (Event, bool, error) {
 
 // forgetResyncSource is for a host that has booted, and may have lost what was in its page cache. It is no longer a resync source.
 func forgetResyncSource(s *State, node string) {
-	for name, p := range s.Protections {
+	for _, p := range s.Protections {
 		spoilt := p.Spare.Node == node && !p.Spare.durable()
 		if lags := p.Keeper == node && !p.Spare.Complete && p.MovedFrom != node; lags || spoilt {
 			if lags {
@@ -119,7 +127,7 @@ func forgetResyncSource(s *State, node string) {
 			if spoilt {
 				p.Spare = Spare{}
 			}
-			s.Protections = with(s.Protections, name, p)
+			s.put(p)
 		}
 	}
 }
@@ -189,7 +197,7 @@ func protect(s *State, c Command) (Event, error) {
 		last.Lost = false
 		s.Ended = with(s.Ended, p.Domain, last)
 	}
-	s.Protections = with(s.Protections, p.Domain, p)
+	s.put(p)
 	return Event{Domain: p.Domain, Node: p.Primary, Target: p.Backup, Generation: p.Generation}, nil
 }
 
@@ -284,7 +292,7 @@ func unprotect(s *State, c Command) (Event, error) {
 		return Event{}, err
 	}
 	s.GenerationFloor = max(s.GenerationFloor, p.Generation)
-	s.Protections = maps.Clone(s.Protections)
+	s.ownProtections()
 	delete(s.Protections, c.Domain)
 	s.Definitions = maps.Clone(s.Definitions)
 	delete(s.Definitions, c.Domain)

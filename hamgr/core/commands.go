@@ -204,7 +204,9 @@ func ofGuest(change func(s *State, p *Protection, c Command) (e Event, changed b
 			return Event{}, false, err
 		}
 		e, changed, err := change(s, &p, c)
-		s.Protections = with(s.Protections, p.Domain, p) // Apply discards the state after an error
+		if err == nil {
+			s.put(p)
+		}
 		e.Domain, e.Generation = p.Domain, p.Generation
 		return e, changed, err
 	}

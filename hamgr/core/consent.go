@@ -1,9 +1,6 @@
 package core
 
-import (
-	"maps"
-	"slices"
-)
+import "maps"
 
 // A request for planned work carries the harm that the operator has accepted, and the leader enforces that for as long
 // as the work lasts (hold.go). A request without consent comes from an older client, and is not limited. Neither is the
@@ -79,7 +76,12 @@ func (s State) KnowsConsent() bool { return s.Supports(FeatureConsent) }
 func (s State) hasNodeWithoutConsent() bool { return s.hasNodeBelow(consentLevel) }
 
 func (s State) hasNodeBelow(level int) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(s.Nodes)), func(n Node) bool { return n.Level() < level })
+	for _, n := range s.Nodes {
+		if n.Level() < level {
+			return true
+		}
+	}
+	return false
 }
 
 // MayReboot reports whether the primary may shut the guest down to move it. It must ask immediately before it does so.

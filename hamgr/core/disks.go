@@ -57,6 +57,6 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation
 	}
-	s.Protections = with(s.Protections, p.Domain, p)
+	s.put(p)
 	return Event{Domain: p.Domain, Node: p.Primary, Generation: p.Generation}, changed, nil
 }

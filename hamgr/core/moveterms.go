@@ -27,8 +27,9 @@ func (m PendingMove) consent() *Consent {
 
 // trackWork updates s, which is the result of applying c to before.
 func (s *State) trackWork(before State, c Command) {
+	mixed := s.hasNodeWithoutConsent()
 	switch {
-	case s.hasNodeWithoutConsent():
+	case mixed:
 		if c.Kind == RegisterNode {
 			s.forgetWork()
 		}
@@ -40,7 +41,7 @@ func (s *State) trackWork(before State, c Command) {
 		s.trackHost(before, c.Node.Name, c)
 	}
 
-	if p, known := s.Protections[c.Domain]; known && !s.hasNodeWithoutConsent() {
+	if p, known := s.Protections[c.Domain]; known && !mixed {
 		s.setTerms(p, p.after(c, before.Protections[c.Domain], p))
 	}
 }
@@ -62,7 +63,7 @@ type Terms struct {
 func (s *State) setTerms(p Protection, t Terms) {
 	if p.Terms != t {
 		p.Terms = t
-		s.Protections = with(s.Protections, p.Domain, p)
+		s.put(p)
 	}
 }
 
@@ -138,11 +139,10 @@ func (s *State) trackHost(before State, host string, c Command) {
 
 // retryLiveMigrations forgets why a drain could not migrate the guests of a host. The operator may have fixed that.
 func (s *State) retryLiveMigrations(host string) {
-	s.Protections = maps.Clone(s.Protections)
-	for name, p := range s.Protections {
+	for _, p := range s.Protections {
 		if p.Primary == host && p.NeedsReboot != "" {
 			p.NeedsReboot, p.Move = "", PendingMove{}
-			s.Protections[name] = p
+			s.put(p)
 		}
 	}
 }

@@ -107,7 +107,7 @@ func noteCopy(s *State, c Command) (Event, bool, error) {
 		p.Copies = append(p.Copies, node)
 		slices.Sort(p.Copies)
 	}
-	s.Protections = with(s.Protections, p.Domain, p)
+	s.put(p)
 	return Event{Domain: p.Domain, Node: node, Target: p.Primary, Generation: p.Generation}, true, nil
 }
 

@@ -30,10 +30,10 @@ func (p Protection) checkRevocable(c Command) error {
 
 // makeFailoversFinal is called when an older node registers, which could run a guest without a confirmation.
 func (s *State) makeFailoversFinal() {
-	for name, p := range s.Protections {
+	for _, p := range s.Protections {
 		if p.Provisional {
 			p.Provisional = false
-			s.Protections = with(s.Protections, name, p)
+			s.put(p)
 		}
 	}
 }

@@ -73,7 +73,7 @@ func diverged(s *State, c Command) (Event, bool, error) {
 	}
 	known := slices.Contains(p.Diverged, host)
 	p.Diverged, p.DisksSince = withHost(p.Diverged, host), max(p.DisksSince, c.DisksSince)
-	s.Protections = with(s.Protections, p.Domain, p)
+	s.put(p)
 	return Event{Domain: p.Domain, Node: host, Target: p.Primary, Generation: p.Generation}, !known, nil
 }
 

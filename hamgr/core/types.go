@@ -329,6 +329,9 @@ type State struct {
 	// RestoredIndex is the index of the newest RestoreState: the hosts look then for what is left
 	// of the time before it.
 	RestoredIndex uint64 `json:"restored_index,omitempty"`
+
+	// ownsProtections means that no reader has Protections. It is set only inside Apply and a Batch; see batch.go.
+	ownsProtections bool
 }
 
 // Ended says who had a guest when its protection ended. A node that had it before, and has
