@@ -41,6 +41,7 @@ type Candidates struct {
 
 	mu      sync.Mutex // guards what follows
 	answers map[candidate]answer
+	swept   time.Time             // when the forgotten answers were last removed
 	pools   map[string]poolReport // by host
 }
 
@@ -62,6 +63,9 @@ type answer struct {
 	until  time.Time
 	lasted time.Duration
 }
+
+// forgotten reports whether an answer is too old even to lengthen the pause after the next refusal.
+func (a answer) forgotten(now time.Time) bool { return now.Sub(a.until) > 2*maxUnfitFor }
 
 // NewCandidates knows nothing yet.
 func NewCandidates(h Hosts) *Candidates {
@@ -98,11 +102,14 @@ func (c *Candidates) Ask(ctx context.Context, s core.State, p core.Protection, n
 func (c *Candidates) note(of candidate, err error, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.answers, func(_ candidate, a answer) bool { return now.Sub(a.until) > 2*maxUnfitFor })
+	if now.Sub(c.swept) >= maxUnfitFor {
+		c.swept = now
+		maps.DeleteFunc(c.answers, func(_ candidate, a answer) bool { return a.forgotten(now) })
+	}
 	a := answer{lasted: fitsFor}
 	if err != nil {
 		a = answer{why: err.Error(), lasted: unfitFor}
-		if before := c.answers[of]; before.why != "" {
+		if before := c.answers[of]; before.why != "" && !before.forgotten(now) {
 			a.lasted = min(2*before.lasted, maxUnfitFor)
 		}
 	}

@@ -150,17 +150,17 @@ func (l *leader) HandOver(to string) {
 // Decide proposes what is to be done now, all at once: Raft takes commands that arrive
 // together to disk together.
 func (l *leader) Decide() {
-	now, s := time.Now(), *l.machine.state.Load()
+	now, s := time.Now(), l.machine.state.Load()
 	var wg sync.WaitGroup
-	commands, delays := core.DecideRound(s, l.View(l.sight, now))
-	for _, cmd := range l.ask(s, l.manager.Due(commands, now)) {
+	commands, delays := l.manager.Agenda(s).Decide(l.View(l.sight, now))
+	for _, cmd := range l.ask(*s, l.manager.Due(commands, now)) {
 		if lead.VoteChange(cmd) {
-			l.spawn(func() { l.changeVote(s, cmd) }) // beside the decisions about guests, which cannot wait
+			l.spawn(func() { l.changeVote(*s, cmd) }) // beside the decisions about guests, which cannot wait
 			continue
 		}
 		wg.Go(func() { l.propose(cmd) })
 	}
-	l.manager.NoteDelays(&s, delays, now) // Last, so that the log delays no proposal.
+	l.manager.NoteDelays(s, delays, now) // Last, so that the log delays no proposal.
 	wg.Wait()
 }
 

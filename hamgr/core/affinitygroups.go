@@ -37,6 +37,12 @@ func groupsOf(s State, now time.Time) groups {
 	return g
 }
 
+func (g groups) addAll(s State, guests []string, now time.Time) {
+	for _, name := range guests {
+		g.add(s.Protections[name], now)
+	}
+}
+
 // remove undoes add, and what separate has recorded.
 func (g groups) remove(p Protection) {
 	if p.AntiAffinity == "" {

@@ -276,9 +276,9 @@ func TestCopiesTakeDiskSpaceOnce(t *testing.T) {
 		space, copies string
 	}{
 		"a complete replica": {inPhase(Protected), "map[]", "map[]"},
-		"a sync":             {inPhase(Syncing), "map[h2:map[1:10]]", "map[{g1 h2}:true]"},
-		"a seed":             {withSeed(SeedState{Host: "h3"}), "map[h3:map[1:10]]", "map[{g1 h3}:true]"},
-		"a complete seed":    {withSeed(SeedState{Host: "h3", Ready: true}), "map[]", "map[{g1 h3}:true]"},
+		"a sync":             {inPhase(Syncing), "map[h2:map[1:10]]", "map[g1:[h2]]"},
+		"a seed":             {withSeed(SeedState{Host: "h3"}), "map[h3:map[1:10]]", "map[g1:[h3]]"},
+		"a complete seed":    {withSeed(SeedState{Host: "h3", Ready: true}), "map[]", "map[g1:[h3]]"},
 	} {
 		d, p := deciderAfter(t, hasDisks("g1", 10), poolsHave(100), c.edit)
 		for range 2 {

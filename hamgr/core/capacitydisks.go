@@ -34,18 +34,20 @@ func (f diskFit) compare(other diskFit) int {
 	return -1
 }
 
+func (pl *placement) pools(node string) []Pool {
+	if pl.view.Pools == nil {
+		return nil
+	}
+	return pl.view.Pools(node)
+}
+
 // fitDisks places the disks of p as the node would. If its pools are not known, it has none, but enough space.
 func (pl *placement) fitDisks(p Protection, node string) diskFit {
 	hasCopy := node == p.Primary || node == p.Keeper || node == p.Backup && p.Phase == Protected
-	if len(p.Pools) == 0 || hasCopy || pl.hasSpace[guestOn{p.Domain, node}] {
+	if len(p.Pools) == 0 || hasCopy || slices.Contains(pl.hasSpace[p.Domain], node) {
 		return diskFit{}
 	}
-	var pools []Pool
-	if pl.view.Pools != nil {
-		pools = pl.view.Pools(node)
-	}
-
-	fit := diskFit{needed: map[uint64]uint64{}}
+	pools, fit := pl.pools(node), diskFit{needed: map[uint64]uint64{}}
 	take := func(bytes uint64, names ...string) bool {
 		i := slices.IndexFunc(pools, func(pool Pool) bool { return slices.Contains(names, pool.Name) })
 		if i < 0 || pools[i].Free < pl.space[node][pools[i].FileSystem]+fit.needed[pools[i].FileSystem]+bytes {
@@ -71,7 +73,11 @@ func (pl *placement) promiseDisks(node string, p Protection) {
 		}
 		pl.space[node][fileSystem] += bytes
 	}
-	pl.hasSpace[guestOn{p.Domain, node}] = true
+	pl.noteSpace(p.Domain, node)
+}
+
+func (pl *placement) noteSpace(guest, node string) {
+	pl.hasSpace[guest] = withHost(pl.hasSpace[guest], node)
 }
 
 // tallyDisks sets aside the space for a copy of the guest that is being made. A complete copy needs none, because its
@@ -81,7 +87,7 @@ func (pl *placement) tallyDisks(p Protection) {
 	case p.Phase == Syncing:
 		pl.promiseDisks(p.Backup, p)
 	case p.Seed.Ready:
-		pl.hasSpace[guestOn{p.Domain, p.Seed.Host}] = true
+		pl.noteSpace(p.Domain, p.Seed.Host)
 	case p.Seed.Host != "":
 		pl.promiseDisks(p.Seed.Host, p)
 	}

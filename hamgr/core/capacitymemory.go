@@ -45,6 +45,13 @@ func (pl *placement) lacksMemoryToRun(p Protection, node string) string {
 	return pl.lacksMemory(p, node, p.memory())
 }
 
+// surelyLacksMemory is a quick test that spares a full cluster the sentences of lacksMemory.
+func (pl *placement) surelyLacksMemory(p *Protection, node string) bool {
+	free, known := pl.view.MemoryFree[node]
+	return known && p.Mode != ModeRestart && p.HugePages == HugePages{} &&
+		free-min(free, pl.promised[node].ordinary) < p.Memory
+}
+
 // lacksMemory says which of the needed memory a node lacks, or returns "".
 func (pl *placement) lacksMemory(p Protection, node string, needed memory) string {
 	free, known := pl.view.MemoryFree[node]

@@ -184,7 +184,7 @@ func (d *decider) failOver(p Protection) decision {
 		return waitOn(WaitBothHostsDown, "", "both of its hosts are down; it resumes on the first one that comes back")
 	case d.view.processGone(p.Backup):
 		return waitWithoutReplica(p)
-	case !d.state.FailsOverProvisionally(p) && d.view.silentTogether(p.Primary, p.Backup):
+	case d.view.silentTogether(p.Primary, p.Backup) && !d.state.FailsOverProvisionally(p):
 		return waitOn(WaitHeartbeat, p.Backup,
 			"waiting for a heartbeat from %s, which may have failed together with %s", p.Backup, p.Primary)
 	case !p.buffersOutput() && !leaseExpired:

@@ -66,8 +66,9 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 			e.Events = append(e.Events, x)
 		}
 	}
+	a := NewAgenda(s)
 	for _, n := range slices.Sorted(maps.Keys(s.Nodes)) {
-		e.IfDead = append(e.IfDead, forecastFailure(s, v, n).forGuest(domain))
+		e.IfDead = append(e.IfDead, a.forecastFor(p, v, n))
 	}
 	if p.Phase != Solo {
 		e.Unfit = unfit(s, v, p)

@@ -66,7 +66,7 @@ func TestGuestOnADeadDiskMovesOnlyToItsReplica(t *testing.T) {
 func TestForecastOfAFailoverToAFailedPart(t *testing.T) {
 	for survives, part := range map[bool]Part{false: cable, true: stateDisk} {
 		s := healthySituation(t, fails(part, "h2"))
-		got := forecastFailure(s.State, s.View, "h1").forGuest("g1")
+		got := NewAgenda(s.State).forecastFor(s.Protections["g1"], s.View, "h1")
 		if got.Survives != survives || !strings.Contains(got.Outcome, part.Name+" on h2") {
 			t.Errorf("got %+v, want it to name %s, with Survives %v", got, part.Name, survives)
 		}

@@ -47,12 +47,32 @@ type forecast struct {
 const maxForecastRounds = 4
 
 // forecastFailure simulates a few rounds of decisions after node has failed, and assumes that every restore succeeds.
-// It includes all guests, because their new replicas compete for the same memory.
-func forecastFailure(s State, v View, node string) forecast {
-	f := forecast{node: node, before: s, rebooted: map[string]bool{}}
+// It includes all guests that need a decision, because their new replicas compete for the same memory. The result
+// describes only those guests, unless nothing can be decided.
+func (a *Agenda) forecastFailure(v View, node string) forecast {
 	v = v.without(node)
-	f.undecided = whyNoDecisions(s, v, node)
-	s.Protections = maps.Clone(s.Protections)
+	s, v := a.excerpt(a.concerned(v), v)
+	return simulateFailure(a.state, s, v, node)
+}
+
+// forecastFor returns the effect of a node's failure on one guest. It simulates nothing for a quiet guest elsewhere.
+func (a *Agenda) forecastFor(p Protection, v View, node string) Death {
+	after := v.without(node)
+	if a.concerned(after)[p.Domain] {
+		return a.forecastFailure(v, node).forGuest(p.Domain)
+	}
+	f := unchangedBy(a.state, node)
+	f.groups, f.undecided = groups{}, whyNoDecisions(a.state, after, node)
+	f.groups.addAll(a.state, a.members[p.AntiAffinity], v.Now)
+	return f.forGuest(p.Domain)
+}
+
+// unchangedBy returns the forecast for guests about which nothing is decided after the failure of node.
+func unchangedBy(s State, node string) forecast { return forecast{node: node, before: s, after: s} }
+
+// simulateFailure runs the rounds of a forecast on s, whose Protections it changes. In v, node is already down.
+func simulateFailure(before, s State, v View, node string) forecast {
+	f := forecast{node: node, before: before, rebooted: map[string]bool{}, undecided: whyNoDecisions(s, v, node)}
 	for round, done := 0, false; round < maxForecastRounds && !done && f.undecided == ""; round++ {
 		done = true
 		for _, c := range Decide(s, v) {
@@ -90,12 +110,20 @@ func applyInPlace(s *State, c Command) bool {
 // failure would keep the cluster from deciding anything, the node's entry lists all guests that are not off.
 func IfHostsDie(s State, v View) []HostDeath {
 	s = s.WithoutRemovedReplicas()
-	list := make([]HostDeath, 0, len(s.Nodes))
+	all, onHost := slices.Sorted(maps.Keys(s.Protections)), map[string][]string{}
+	for _, domain := range all {
+		p := s.Protections[domain]
+		onHost[p.Primary], onHost[p.Backup] = append(onHost[p.Primary], domain), append(onHost[p.Backup], domain)
+	}
+
+	a, list := NewAgenda(s), make([]HostDeath, 0, len(s.Nodes))
 	for _, n := range slices.Sorted(maps.Keys(s.Nodes)) {
-		f, host := forecastFailure(s, v, n), HostDeath{Node: n, Guests: []GuestDeath{}}
-		for _, domain := range slices.Sorted(maps.Keys(s.Protections)) {
-			p := s.Protections[domain]
-			if p.Primary == n || p.Backup == n || f.undecided != "" && p.Phase != Off {
+		f, host, guests := a.forecastFailure(v, n), HostDeath{Node: n, Guests: []GuestDeath{}}, onHost[n]
+		if f.undecided != "" {
+			guests = all
+		}
+		for _, domain := range guests {
+			if p := s.Protections[domain]; p.Primary == n || p.Backup == n || p.Phase != Off {
 				d := f.forGuest(domain)
 				host.Guests = append(host.Guests, GuestDeath{domain, d.Outcome, d.Backup, d.Survives})
 			}

@@ -3,6 +3,7 @@ package core
 import (
 	"maps"
 	"slices"
+	"sync"
 )
 
 // Limit describes a single failure that the cluster would not survive, although its guests are protected. The cluster
@@ -16,20 +17,21 @@ type Limit struct {
 	Do     string   `json:"do,omitempty"` // the remedy
 }
 
-// Limits returns the single failures that the cluster would not survive. It agrees with IfHostsDie, but runs a full
-// forecast only for guests that would not fail over. A cluster with one host has no limits, because it cannot protect
-// anything.
+// Limits returns the single failures that the cluster would not survive. It agrees with IfHostsDie, but simulates a
+// failure only if a guest would be given up instead of failing over. A cluster with one host has no limits, because it
+// cannot protect anything.
 func Limits(s State, v View) (list []Limit) {
 	if len(s.Hosts()) < 2 {
 		return nil
 	}
-	byPrimary := map[string][]Protection{}
-	for _, name := range slices.Sorted(maps.Keys(s.Protections)) {
-		if p := s.Protections[name]; p.Phase == Protected {
-			byPrimary[p.Primary] = append(byPrimary[p.Primary], p)
+	byPrimary := map[string][]string{}
+	for name, p := range s.Protections {
+		if p.Phase == Protected {
+			byPrimary[p.Primary] = append(byPrimary[p.Primary], name)
 		}
 	}
 
+	agenda := sync.OnceValue(func() *Agenda { return NewAgenda(s) })
 	for _, node := range slices.Sorted(maps.Keys(s.Nodes)) {
 		if dead, _ := v.Dead(node); dead {
 			continue
@@ -39,11 +41,18 @@ func Limits(s State, v View) (list []Limit) {
 			continue
 		}
 		d := decider{state: s, view: v.without(node), nodes: map[string]*host{}}
-		for _, p := range byPrimary[node] {
-			if d.afterFailure(&p).Kind != FailOver {
-				why := forecastFailure(s, v, node).forGuest(p.Domain).Outcome
-				list = append(list, Limit{[]string{node}, []string{p.Domain}, why, ""})
+		simulated := sync.OnceValue(func() forecast { return agenda().forecastFailure(v, node) })
+		slices.Sort(byPrimary[node])
+		for _, name := range byPrimary[node] {
+			p, f := s.Protections[name], unchangedBy(s, node)
+			switch d.afterFailure(&p).Kind {
+			case FailOver:
+				continue
+			case "": // It waits for its hosts, whatever happens to the other guests.
+			default:
+				f = simulated()
 			}
+			list = append(list, Limit{[]string{node}, []string{name}, f.forGuest(name).Outcome, ""})
 		}
 	}
 

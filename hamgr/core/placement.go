@@ -1,7 +1,7 @@
 package core
 
 import (
-	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -16,8 +16,10 @@ type placement struct {
 	planned  map[string]memory // by host: for the replicas that will follow seeds
 	seeds    map[string]string // by guest: the host of its seed, where its next replica is already counted
 
+	byReplicas []string // nodes, with the fewest replicas first; see addReplicas
+
 	space    map[string]map[uint64]uint64 // the promised bytes, by host and file system
-	hasSpace map[guestOn]bool             // the copies of disks that exist, or that space includes
+	hasSpace map[string][]string          // by guest: the hosts whose copies of its disks exist, or are included in space
 
 	reserved map[string]bool // the guests for which reserve was called
 	inspects bool            // it only answers questions, and reserves nothing
@@ -32,14 +34,16 @@ func newPlacement(s State, v View, g groups) *placement {
 	pl := &placement{
 		state: s, view: v, groups: g, replicas: map[string]int{}, seeds: map[string]string{}, reserved: map[string]bool{},
 		promised: map[string]memory{}, planned: map[string]memory{},
-		space: map[string]map[uint64]uint64{}, hasSpace: map[guestOn]bool{},
+		space: map[string]map[uint64]uint64{}, hasSpace: map[string][]string{},
 	}
+	maps.Copy(pl.replicas, v.otherReplicas)
 	for _, n := range v.Alive {
 		if node, ok := s.Nodes[n]; ok && node.Usable() {
 			pl.nodes = append(pl.nodes, n)
 		}
 	}
 	slices.Sort(pl.nodes)
+	pl.nodes = slices.Compact(pl.nodes)
 	var copying []string
 	for name, p := range s.Protections {
 		pl.tally(p, 1)
@@ -51,6 +55,7 @@ func newPlacement(s State, v View, g groups) *placement {
 	for _, name := range copying {
 		pl.tallyDisks(s.Protections[name])
 	}
+	pl.byReplicas = slices.SortedFunc(slices.Values(pl.nodes), pl.fewerReplicas)
 	return pl
 }
 
@@ -59,7 +64,7 @@ func (pl *placement) tally(p Protection, sign int) {
 	if p.Backup == "" {
 		return
 	}
-	pl.replicas[p.Backup] += sign
+	pl.addReplicas(p.Backup, sign)
 	if p.Phase == Syncing {
 		pl.promised[p.Backup] = pl.promised[p.Backup].plus(p.replicaMemory(), sign)
 	}
@@ -68,7 +73,7 @@ func (pl *placement) tally(p Protection, sign int) {
 	}
 
 	if host := p.Seed.Host; host != "" {
-		pl.replicas[host] += sign
+		pl.addReplicas(host, sign)
 		pl.planned[host] = pl.planned[host].plus(p.replicaMemory(), sign)
 		pl.seeds[p.Domain] = host
 	}
@@ -113,7 +118,7 @@ func (pl *placement) reserve(p Protection, node string) {
 		return
 	}
 	if pl.seeds[p.Domain] != node {
-		pl.replicas[node]++
+		pl.addReplicas(node, 1)
 	} else {
 		pl.planned[node] = pl.planned[node].plus(p.replicaMemory(), -1)
 		delete(pl.seeds, p.Domain)
@@ -128,23 +133,19 @@ func (pl *placement) reserve(p Protection, node string) {
 
 // reserveLikely reserves the best node that has not refused p, without asking any.
 func (pl *placement) reserveLikely(p Protection) {
-	left := slices.DeleteFunc(slices.Clone(pl.nodes), func(n string) bool {
-		unfit, _ := pl.view.unfit(p, n)
-		return n == p.Backup || unfit != "" || pl.whyNot(p, n) != ""
-	})
-	if len(left) > 0 {
-		pl.reserve(p, slices.MinFunc(left, func(a, b string) int { return pl.compare(p, a, b) }))
+	for n := range pl.candidates(&p, []string{p.Backup}) {
+		if unfit, _ := pl.view.unfit(p, n); unfit == "" {
+			pl.reserve(p, n)
+			return
+		}
 	}
 }
 
 // best is the first by name among equals. While better nodes than the first that fits have not said
 // whether they do, there is none: they are asked, all at once.
 func (pl *placement) best(p Protection, except ...string) (string, bool) {
-	excluded := func(n string) bool { return slices.Contains(except, n) || pl.whyNot(p, n) != "" }
-	left := slices.DeleteFunc(slices.Clone(pl.nodes), excluded)
-	for asked := 0; len(left) > 0 && asked < askedAtOnce; {
-		n := slices.MinFunc(left, func(a, b string) int { return pl.compare(p, a, b) })
-		left = slices.DeleteFunc(left, func(other string) bool { return other == n })
+	asked := 0
+	for n := range pl.candidates(&p, except) {
 		switch why, known := pl.view.unfit(p, n); {
 		case !known:
 			pl.questions = append(pl.questions, Command{Kind: Ask, Domain: p.Domain, Generation: p.Generation, Backup: n})
@@ -152,30 +153,11 @@ func (pl *placement) best(p Protection, except ...string) (string, bool) {
 		case why == "":
 			return n, asked == 0
 		}
+		if asked == askedAtOnce {
+			break
+		}
 	}
 	return "", false
-}
-
-// compare puts the node before to which p is to move, then the one with healthier parts, then one that is apart from p's group, then the one that has most of its disks,
-// then its preferred host, then the one that has its storage pools, then the one with fewer replicas.
-func (pl *placement) compare(p Protection, a, b string) int {
-	nearA, _ := pl.groups.near(p, a)
-	nearB, _ := pl.groups.near(p, b)
-	healthier := cmp.Compare(pl.handicap(p, a), pl.handicap(p, b))
-	return cmp.Or(first(p.Destination, a, b), healthier, cmp.Compare(nearA, nearB), first(p.Keeper, a, b), first(p.Seed.Host, a, b),
-		first(p.Unfinished, a, b), first(p.Prefer, a, b), pl.fitDisks(p, a).compare(pl.fitDisks(p, b)), cmp.Compare(pl.replicas[a], pl.replicas[b]))
-}
-
-// first orders two nodes so that the preferred one comes before any other.
-func first(preferred, a, b string) int {
-	switch {
-	case a == b:
-	case a == preferred:
-		return -1
-	case b == preferred:
-		return 1
-	}
-	return 0
 }
 
 // resyncSourceIsBack says that p gets its replica sooner at the node that had it before than at the one which gets all of its

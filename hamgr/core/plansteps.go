@@ -114,8 +114,10 @@ func (m *Planner) recount(was, is Protection) {
 	for _, host := range is.memoryHosts() {
 		m.inUse[host] = m.inUse[host].plus(is.memory(), 1)
 	}
-	for host, bytes := range m.free {
-		pl.view.MemoryFree[host] = bytes - min(bytes, m.inUse[host].ordinary)
+	for _, host := range [...]string{was.Primary, was.Backup, is.Primary, is.Backup} {
+		if bytes, known := m.free[host]; known {
+			pl.view.MemoryFree[host] = bytes - min(bytes, m.inUse[host].ordinary)
+		}
 	}
 }
 

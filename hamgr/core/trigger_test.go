@@ -88,7 +88,7 @@ func TestEvidenceIsStoredWhereItCanBe(t *testing.T) {
 func TestForecastsHaveFields(t *testing.T) {
 	s := healthySituation(t)
 	for host, want := range map[string]bool{"h1": false, "h2": false, "h3": true} {
-		wantEqual(t, "unaffected by "+host, forecastFailure(s.State, s.View, host).forGuest("g1").Unaffected, want)
+		wantEqual(t, "unaffected by "+host, NewAgenda(s.State).forecastFor(s.Protections["g1"], s.View, host).Unaffected, want)
 	}
 	s = healthySituation(t, fails(ssd, "h3"))
 	wantEqual(t, "a shortage from a failed part", Shortages(s.State, s.View)[0].FailedPart, true)

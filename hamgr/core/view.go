@@ -60,6 +60,8 @@ type View struct {
 
 	unasked  bool // Unfit only assumes that every host can take every guest
 	forecast bool // only the final outcome matters, so guests wait for no dependency or reboot delay
+
+	otherReplicas map[string]int // by host: the replicas of the guests that an excerpt lacks; see Agenda
 }
 
 func (v View) alive(node string) bool        { return slices.Contains(v.Alive, node) }

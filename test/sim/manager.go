@@ -148,7 +148,8 @@ func (m *manager) Decide() {
 	m.rounds, m.open, m.until = m.rounds+1, 0, now.Add(tryTimeout)
 	v := m.View(sight{m.p}, now)
 	v.Now, v.Released = m.p.wallClock(), m.p.w.announcesRelease
-	for _, c := range m.Due(core.Decide(m.p.w.asLeaderSees(*m.State(), v.Now), v), now) {
+	commands, _ := m.Agenda(m.p.w.asLeaderSees(m.State(), v.Now)).Decide(v)
+	for _, c := range m.Due(commands, now) {
 		m.decided(c, m.rounds)
 	}
 }

@@ -65,7 +65,8 @@ var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, Rele
 	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm, NoDetour, ConfirmsWithoutLibvirt}
 
 // asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
-func (w *World) asLeaderSees(s core.State, now time.Time) core.State {
+func (w *World) asLeaderSees(agreed *core.State, now time.Time) *core.State {
+	s := *agreed
 	switch w.mutant {
 	case ConsentIgnored:
 		s.Consents = nil
@@ -77,6 +78,8 @@ func (w *World) asLeaderSees(s core.State, now time.Time) core.State {
 				s.Protections[name] = p
 			}
 		}
+	default:
+		return agreed
 	}
-	return s
+	return &s
 }

@@ -10,6 +10,7 @@ package lead
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
@@ -42,7 +43,7 @@ type Actions interface {
 	Stand()
 	// Confirm calls Manager.Confirmed once all entries that earlier leaders committed have been applied locally.
 	Confirm(term uint64)
-	// Decide runs core.Decide on Manager.View, and proposes the commands that Manager.Due lets through.
+	// Decide runs Manager.Agenda on Manager.View, and proposes the commands that Manager.Due lets through.
 	Decide()
 	// HandOver transfers the leadership.
 	HandOver(to string)
@@ -68,6 +69,7 @@ type Manager struct {
 	election election
 	yield    yield
 	reasons  reasons
+	census   atomic.Pointer[census]
 
 	mu         sync.Mutex // guards the fields below
 	leadership leadership

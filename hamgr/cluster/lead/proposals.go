@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// These limit the proposals of one round, so that the next round starts soon. The limit for failovers is higher so
-	// that all guests of a failed host fit into one round: rounds get slower once guests are being restored.
-	maxFailoversPerRound = 32
-	maxOthersPerRound    = 16
+	// These limit the proposals of one round, so that the next round starts soon. Failovers and GoSolo each have the
+	// higher limit, so that one round ends the outage of all guests that a failed host ran, or whose output it held up.
+	maxFailoversPerRound = 256
+	maxOthersPerRound    = 64
 	// refusedPause is how long no decision is proposed for a guest after one was rejected.
 	refusedPause = time.Second
 )
@@ -49,7 +49,7 @@ func (m *Manager) Due(commands []core.Command, now time.Time) []core.Command {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	maps.DeleteFunc(m.paused, func(_ string, until time.Time) bool { return now.After(until) })
-	failovers, others := 0, 0
+	urgent, others := map[core.Kind]int{}, 0
 	return slices.DeleteFunc(commands, func(c core.Command) bool {
 		if c.Kind == core.Ask {
 			return false
@@ -57,9 +57,9 @@ func (m *Manager) Due(commands []core.Command, now time.Time) []core.Command {
 		if _, paused := m.paused[c.Domain]; paused || VoteChange(c) && m.raft.Changing() {
 			return true
 		}
-		if c.Kind == core.FailOver {
-			failovers++
-			return failovers > maxFailoversPerRound
+		if c.Kind == core.FailOver || c.Kind == core.GoSolo {
+			urgent[c.Kind]++
+			return urgent[c.Kind] > maxFailoversPerRound
 		}
 		others++
 		return others > maxOthersPerRound

@@ -23,9 +23,9 @@ const (
 func (m *Manager) betterLeader(sight Sight, status map[string]detector.PeerStatus) (best string) {
 	s := m.raft.State()
 	voters, dead := s.Voters(), map[string]bool{} // dead has an entry for each host with guests
-	for _, p := range s.Protections {
-		if _, known := dead[p.Primary]; !known && !m.removed(p.Primary) {
-			dead[p.Primary], _ = sight.Suspected(p.Primary, voters)
+	for host := range m.censusOf(s).primaries {
+		if !m.removed(host) {
+			dead[host], _ = sight.Suspected(host, voters)
 		}
 	}
 

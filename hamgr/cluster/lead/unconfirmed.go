@@ -16,14 +16,12 @@ type failover struct {
 
 // noteUnconfirmed records when this leader first saw each provisional failover.
 func (m *Manager) noteUnconfirmed(now time.Time) {
-	s, since := m.raft.State(), map[failover]time.Time{}
+	provisional, since := m.censusOf(m.raft.State()).provisional, map[failover]time.Time{}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for name, p := range s.Protections {
-		if p.Provisional {
-			f := failover{name, p.Generation}
-			since[f] = cmp.Or(m.leadership.unconfirmed[f], now)
-		}
+	for _, p := range provisional {
+		f := failover{p.Domain, p.Generation}
+		since[f] = cmp.Or(m.leadership.unconfirmed[f], now)
 	}
 	m.leadership.unconfirmed = since
 }
@@ -38,8 +36,8 @@ func (m *Manager) unconfirmedFor(p core.Protection, now time.Time) time.Duration
 // timesHandover reports whether a guest may soon have to return from a move. Another leader would start that deadline
 // again, and a move is just what makes another manager the better leader. A host that is shutting down cannot wait.
 func (m *Manager) timesHandover(now time.Time) bool {
-	for _, p := range m.raft.State().Protections {
-		if p.Provisional && p.HandedOver && m.unconfirmedFor(p, now) < core.LostAfter {
+	for _, p := range m.censusOf(m.raft.State()).provisional {
+		if p.HandedOver && m.unconfirmedFor(p, now) < core.LostAfter {
 			return !m.leaving()
 		}
 	}
