@@ -88,7 +88,7 @@ type Server struct {
 
 const (
 	maxRequest  = 1 << 20
-	maxState    = saved.MaxSize + maxRequest
+	maxState    = saved.SizeLimit + maxRequest
 	bodyTimeout = 5 * time.Second
 )
 

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -77,10 +78,10 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 		return err
 	}
 	c.warnOfOlder(cmd)
-	data, err := json.Marshal(cmd)
+	data, err := encodeEntry(cmd)
 	if err != nil {
 		settle(true)
-		return fmt.Errorf("cluster: %s: %w", cmd.Kind, err)
+		return err
 	}
 	err = c.await(ctx, func() error {
 		err := c.apply(data)
@@ -91,6 +92,24 @@ func (c *Cluster) Propose(ctx context.Context, cmd core.Command) error {
 		return err
 	}
 	return fmt.Errorf("propose %s %s: %w", cmd.Kind, cmd.Domain, err)
+}
+
+// maxEntrySize is below the 64 MiB from which raft-wal writes an entry, but considers it corrupt when it reads it.
+const maxEntrySize = 63 << 20
+
+// encodeEntry returns the log entry for a command. Escaping the brackets of XML would make definitions a third longer.
+func encodeEntry(cmd core.Command) ([]byte, error) {
+	var data bytes.Buffer
+	encoder := json.NewEncoder(&data)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(cmd); err != nil {
+		return nil, fmt.Errorf("cluster: %s: %w", cmd.Kind, err)
+	}
+	if data.Len() > maxEntrySize {
+		return nil, fmt.Errorf("%w: %s needs %d MiB in the Raft log, and the limit is %d MiB",
+			core.ErrBadCommand, cmd.Kind, data.Len()>>20, maxEntrySize>>20)
+	}
+	return data.Bytes(), nil
 }
 
 // Understood is core.State's, by what this node knows. It is also for whoever sends a command to the leader: an older leader would not

@@ -68,11 +68,29 @@ func (s *stream) Accept() (net.Conn, error) {
 // conn is a connection that ends with its stream.
 type conn struct {
 	net.Conn
-	forget func() bool
+	forget  func() bool
+	timeout time.Duration // of the current request; Raft sends one at a time
 }
 
 func (s *stream) keep(c net.Conn) net.Conn {
-	return &conn{c, context.AfterFunc(s.open, func() { c.Close() })}
+	return &conn{Conn: c, forget: context.AfterFunc(s.open, func() { c.Close() })}
+}
+
+// SetDeadline implements net.Conn.
+func (c *conn) SetDeadline(t time.Time) error {
+	c.timeout = time.Until(t)
+	return c.Conn.SetDeadline(t)
+}
+
+// Write gives a large log entry, such as a restored state, as much time as Raft gives a snapshot of that size. With the
+// fixed timeout of a request, it might never reach the followers.
+func (c *conn) Write(p []byte) (int, error) {
+	if scale := time.Duration(len(p) / raft.DefaultTimeoutScale); scale > 1 && c.timeout > 0 {
+		if err := c.Conn.SetDeadline(time.Now().Add(scale * c.timeout)); err != nil {
+			return 0, err
+		}
+	}
+	return c.Conn.Write(p)
 }
 
 func (c *conn) Close() error {

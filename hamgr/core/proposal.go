@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,7 +18,7 @@ func (s State) LogEntry(c Command, now time.Time) (Command, error) {
 	if c.Time.IsZero() {
 		c.Time = now.UTC()
 	}
-	if err := c.CheckSize(); err != nil {
+	if err := cmp.Or(c.CheckSize(), s.CheckGrowth(c)); err != nil {
 		return c, err
 	}
 	if err := s.Understood(c); err != nil {

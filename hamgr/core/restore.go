@@ -47,13 +47,16 @@ func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...stri
 		highest = max(highest, p.Generation)
 	}
 
+	reportsOf := map[string][]GuestReport{}
 	for _, x := range reports {
 		highest = max(highest, x.Note.Generation)
+		reportsOf[x.Domain] = append(reportsOf[x.Domain], x)
 	}
 	r.Generation = (highest/GenerationGap + 1) * GenerationGap
 	skipped = map[string]string{}
+	knowsDisks := current.KnowsDisks()
 	for name, p := range saved.Protections {
-		at, why := locateGuest(p, reports, poweredOff)
+		at, why := locateGuest(p, reportsOf[p.Domain], poweredOff)
 		if why != "" {
 			skipped[name] = why
 			continue
@@ -67,7 +70,7 @@ func PlanRestore(saved, current State, reports []GuestReport, poweredOff ...stri
 
 		// The guest may have run from other disks since the state was saved, so all existing copies become outdated.
 		// A cluster with older nodes does not track copies, and must not receive the fields that describe them.
-		if current.KnowsDisks() {
+		if knowsDisks {
 			p.DisksSince = r.Generation
 		} else {
 			p.Origins = nil

@@ -36,8 +36,16 @@ func restoreState(s *State, c Command) (Event, error) {
 	}
 	next := *s
 	next.Protections, next.Definitions = map[string]Protection{}, map[string]string{}
+	byUUID := map[string]string{}
 	for _, p := range r.Protections {
-		if err := checkOrder(next, p); err != nil { // validates the protection policy
+		rivals := State{Nodes: s.Nodes, Protections: map[string]Protection{}} // checkOrder would examine all guests
+		for _, name := range [...]string{p.Domain, byUUID[p.UUID]} {
+			if other, known := next.Protections[name]; known {
+				rivals.Protections[name] = other
+			}
+		}
+		byUUID[p.UUID] = p.Domain
+		if err := checkOrder(rivals, p); err != nil { // validates the protection policy
 			return Event{}, err
 		}
 		if p.OnLoss == OnLossRestart {

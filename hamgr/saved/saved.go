@@ -32,8 +32,8 @@ import (
 // Version of the format, for orders that any hamgr understands. The newest that is read is core.Level.
 const Version = 1
 
-// MaxSize is more than any state is: a thousand guests with their definitions take 10 MB.
-const MaxSize = 16 << 20
+// SizeLimit is about twice the size of the largest state, which has core.MaxGuests and core.MaxDefinitionBytes.
+const SizeLimit = 256 << 20
 
 // The reasons for which Decode refuses a file.
 var (
@@ -70,8 +70,8 @@ func Encode(s State) ([]byte, error) {
 // Decode reads a whole file.
 func Decode(data []byte) (State, error) {
 	var d document
-	if len(data) > MaxSize {
-		return State{}, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrFormat, len(data), MaxSize)
+	if len(data) > SizeLimit {
+		return State{}, fmt.Errorf("%w: %d bytes exceed the limit of %d", ErrFormat, len(data), SizeLimit)
 	}
 	if err := json.Unmarshal(data, &d); err != nil {
 		return State{}, fmt.Errorf("%w, or truncated: %w", ErrFormat, err)
@@ -125,7 +125,7 @@ func (s State) check() error {
 
 // Read is a file, or what somebody has made of it: Windows writes what a command prints with a byte order mark, and in UTF-16.
 func Read(r io.Reader) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(r, 2*MaxSize+1))
+	data, err := io.ReadAll(io.LimitReader(r, 2*SizeLimit+1))
 	if err != nil {
 		return nil, fmt.Errorf("saved state: %w", err)
 	}

@@ -82,7 +82,7 @@ func TestRefused(t *testing.T) {
 		"without a secret":  {encoded(t, with(func(s *State) { s.State.Definitions = nil })), ErrFormat},
 		"with a wrong name": {encoded(t, with(func(s *State) { s.State.Protections["g2"] = s.State.Protections["g1"] })), ErrFormat},
 		"at its end":        {encoded(t, with(func(s *State) { s.State.GenerationFloor = 1 << 62 })), ErrFormat},
-		"too large":         {bytes.Repeat([]byte(" "), MaxSize+1), ErrFormat},
+		"too large":         {make([]byte, SizeLimit+1), ErrFormat},
 	} {
 		if _, err := Decode(c.data); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", name, err)
@@ -225,5 +225,17 @@ func TestOlderFile(t *testing.T) {
 	s, err := Decode(seal([]byte(`{"cluster": "hamgr", "index": 9, "state": {"index": 9, "retired_generation": 3}}`)))
 	if err != nil || s.State.GenerationFloor != 3 {
 		t.Errorf("a guest could get the generation of one that was not protected any more: %+v, %v", s.State, err)
+	}
+}
+
+func TestFileBeyondTheEarlierLimitIsRead(t *testing.T) {
+	s := example()
+	s.State.Definitions["g1"] = strings.Repeat("x", 17<<20)
+	data, err := Read(bytes.NewReader(encoded(t, s)))
+	if err == nil {
+		_, err = Decode(data)
+	}
+	if err != nil {
+		t.Error(err)
 	}
 }
