@@ -30,6 +30,9 @@ func DescribeProblems(list []Problem) []string {
 	return slices.Compact(lines)
 }
 
+// GroupProblems is like DescribeProblems, but many problems that differ only in names and figures share a line.
+func GroupProblems(list []Problem) []string { return problem.Grouped(list) }
+
 // NodeProblems lists the problems of hosts that still work, but need an operator's attention.
 func (s Status) NodeProblems() (list []string) {
 	for _, p := range s.AllProblems() {

@@ -39,7 +39,7 @@ would affect the protected guests.`,
 // forecast, which needs a leader.
 func (a *app) explainCluster(ctx context.Context) error {
 	if s, err := a.Client().Status(ctx); err == nil {
-		a.PrintText(func(w io.Writer) { showProblems(w, apiv1.DescribeProblems(s.AllProblems())) })
+		a.PrintText(func(w io.Writer) { showProblems(w, apiv1.GroupProblems(s.AllProblems())) })
 	} else {
 		a.Warnf("cannot list the problems: %v", err)
 	}

@@ -15,6 +15,8 @@ import (
 // showOverview prints the cluster's warnings, the table of guests, and notes that explain the table.
 func showOverview(w io.Writer, s statusResult, wide bool) {
 	s.Problems = s.AllProblems()
+	down := downGuests(s.Status)
+	showDown(w, s.Status, down)
 	showWarnings(w, s.Status)
 	head := "GUEST\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
 	if wide {
@@ -22,11 +24,14 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	}
 
 	var rows [][]string
-	notes := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
+	notes := downFirst(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster), down,
+		func(p apiv1.Problem) string { return p.Guest })
 	marked := command.Marks(s.Status)
-	for _, p := range s.Protections {
+	for _, p := range downFirst(s.Protections, down, func(p apiv1.ProtectionStatus) string { return p.Domain }) {
 		rows = append(rows, guestRow(p, marked[p.Domain], wide))
-		notes = append(notes, guestNotes(p)...)
+		for _, note := range guestNotes(p) {
+			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: note})
+		}
 	}
 
 	for _, g := range s.Guests {
@@ -51,7 +56,7 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 		fmt.Fprintln(w, hint)
 	}
 
-	for _, n := range append(notes, clusterNotes(s.Status)...) {
+	for _, n := range append(apiv1.GroupProblems(notes), clusterNotes(s.Status)...) {
 		fmt.Fprintln(w, command.SingleLine(n))
 	}
 }
@@ -67,7 +72,7 @@ func showWarnings(w io.Writer, s apiv1.Status) {
 	} else if s.Leader == "" {
 		banner = "the cluster has no leader; showing the last state known to " + s.Node
 	}
-	lines := apiv1.DescribeProblems(slices.DeleteFunc(slices.Clone(s.Problems), func(p apiv1.Problem) bool {
+	lines := apiv1.GroupProblems(slices.DeleteFunc(slices.Clone(s.Problems), func(p apiv1.Problem) bool {
 		return !concernsCluster(p) || banner != "" && p.Kind == "no-leader"
 	}))
 	if banner != "" {

@@ -24,6 +24,9 @@ func (a *app) status() *cobra.Command {
 		Short: "List protected guests, or show one in detail",
 		Long: `List the protected guests and any warnings. With a guest name, show that guest in detail.
 
+If guests are down, the first line counts them, and they are listed first. Four or more similar warnings share a line.
+Name a guest, or use -o json, to see each one.
+
 A protected guest is marked "at risk" if it would not survive the next host failure, and "degraded" if it has another
 problem. FOR is the time since the guest entered its phase. Use -o yaml to export the guests and their options for
 hamgr apply.
