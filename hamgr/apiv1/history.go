@@ -11,4 +11,9 @@ type History struct {
 	Output []*float64 `json:"output_ms"`
 	Stood  []*float64 `json:"stood_percent"` // the share of time paused for checkpoints
 	Rate   []*float64 `json:"bytes_per_s"`   // the network traffic of the checkpoints
+
+	// OutputPeakGuest and StoodPeakGuest name the guests with the highest values. They are empty in the history of a single
+	// guest, and if that guest's host runs an older release.
+	OutputPeakGuest string `json:"output_peak_guest,omitempty"`
+	StoodPeakGuest  string `json:"stood_peak_guest,omitempty"`
 }

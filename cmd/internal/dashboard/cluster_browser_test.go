@@ -36,6 +36,8 @@ type cluster struct {
 	consent *core.Consent     // of the last drain or move
 	changed chan struct{}     // closed when there is an event
 	now     time.Time
+
+	noForecast bool // the status has no limits or shortages, which would take long
 }
 
 const gib = 1 << 30
@@ -165,17 +167,27 @@ func (c *cluster) sorted() (list []core.Protection) {
 	return list
 }
 
+func (c *cluster) forecast() ([]core.Shortage, []core.Limit) {
+	if c.noForecast {
+		return nil, nil
+	}
+	return core.Shortages(c.state, c.view()), core.Limits(c.state, c.view())
+}
+
 func (c *cluster) status() apiv1.Status {
 	s := apiv1.Status{
 		Node: c.name, Leader: c.leader(), Index: c.state.Index, Nodes: []apiv1.NodeStatus{},
 		Protections: []apiv1.ProtectionStatus{},
 	}
-	s.Shortages, s.Limits = core.Shortages(c.state, c.view()), core.Limits(c.state, c.view())
+	s.Shortages, s.Limits = c.forecast()
 	if c.stale != nil {
 		s.Stale, s.Leader, s.Limits = c.stale, "", nil
 	}
 
-	used := map[string]uint64{}
+	used, waits := map[string]uint64{}, map[string]core.Wait{}
+	if c.stale == nil && s.Leader != "" {
+		waits = core.Waits(c.state, c.view())
+	}
 	for _, p := range c.sorted() {
 		used[p.Primary] += p.Memory
 		used[p.Backup] += p.Memory
@@ -186,7 +198,7 @@ func (c *cluster) status() apiv1.Status {
 		if p.Mode == core.ModeRestart { // It is never paused, and its output waits only for disk writes.
 			x.PauseP50, x.PauseP99, x.Stood, x.OutputP50 = 0, 0, 0, 0.4
 		}
-		status := apiv1.ProtectionStatus{Protection: p}
+		status := apiv1.ProtectionStatus{Protection: p, Wait: waits[p.Domain], Waiting: waits[p.Domain].Why}
 		if !c.dead[p.Primary] && p.Phase != core.Lost {
 			status.Stats = &x
 		}
@@ -208,6 +220,7 @@ func (c *cluster) status() apiv1.Status {
 		s.Nodes = append(s.Nodes, n)
 	}
 
+	s.Problems = s.AllProblems()
 	return s
 }
 
@@ -242,7 +255,6 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m := http.NewServeMux()
 	for pattern, answer := range map[string]func(*http.Request) (any, error){
 		"GET /v1/status": func(*http.Request) (any, error) { return c.status(), nil },
-		"GET /v1/health": func(*http.Request) (any, error) { return c.status().Health("") },
 		"GET /v1/alarms": func(*http.Request) (any, error) { return c.alarms(), nil },
 		"GET /v1/guests": func(*http.Request) (any, error) { return c.guests(), nil },
 		"GET /v1/guests/{domain}/tuning": func(r *http.Request) (any, error) {
@@ -430,7 +442,7 @@ func (c *cluster) guests() []apiv1.HostGuest {
 
 // history returns an hour of measurements, with a gap of several minutes.
 func (c *cluster) history() apiv1.History {
-	h := apiv1.History{End: time.Now().UTC(), Step: 10}
+	h := apiv1.History{End: time.Now().UTC(), Step: 10, OutputPeakGuest: "db1"}
 	noise := rand.New(rand.NewPCG(1, 2))
 	o, s, b := 12.0, 4.0, 9.0
 	for i := range 360 {
@@ -491,7 +503,19 @@ func (c *cluster) moveOrder(r *http.Request) (any, error) {
 	}
 	p := c.state.Protections[r.PathValue("domain")]
 	c.consent = q.Consent
-	err := c.agree(core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Cause: "asked by alice"})
+	cmd := core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Cause: "asked by alice"}
+	switch {
+	case q.LoseNewer, p.Phase == core.Off && c.dead[p.Primary]:
+		cmd.Kind, cmd.Backup = core.BootSpare, p.Spare.Node
+	case p.Phase == core.Off:
+		cmd = c.state.StartCommand(p, "")
+	case p.Phase == core.Lost:
+		cmd.Kind, cmd.Backup = core.Restart, p.Primary
+	}
+	if q.LoseNewer {
+		c.asked = append(c.asked, "lose newer writes")
+	}
+	err := c.agree(cmd)
 	return c.state.Protections[p.Domain], err
 }
 

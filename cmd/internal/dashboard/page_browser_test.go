@@ -79,6 +79,13 @@ func TestPage(t *testing.T) {
 		"there is no leader":             seesStaleState,
 		"its host dies":                  survivesItsHost,
 		"no room for the next failure":   seesShortage,
+		"an outage in a large site":      seesOutageOfASite,
+		"an outage on a phone":           seesOutageOnPhone,
+		"down guests of a small cluster": seesDownGuestsFirst,
+		"a long plan fits its dialog":    drainsABusyHost,
+		"start a guest":                  startsGuests,
+		"start from a stale copy":        startsFromAStaleCopy,
+		"the slowest guests have names":  seesSlowestGuests,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -31,6 +31,11 @@ func scenes() map[string]scene {
 		"dialog-unprotect":   dialogScene(small, "guest/web1", "#unprotect"),
 		"dialog-drain":       dialogScene(small, "host/h1", "#drain"),
 		"dialog-protect":     dialogScene(trouble, "guest/build", "#protect"),
+		"dialog-long-drain":  dialogScene(busyHosts, "host/h1", "#drain"),
+		"dialog-start":       dialogScene(withStaleCopy, "guest/web1", "#start"),
+		"site-cluster":       {cluster: largeSite},
+		"site-hosts":         {largeSite, "", func(x *tab, _ *cluster) { x.click(".hosts summary") }},
+		"outage-cluster":     {cluster: twoOfFiveDown},
 		"failover-guest":     {cluster: oneHostDown, address: "guest/web1"},
 		"leaderless-cluster": {cluster: withoutLeader},
 		"unreachable-cluster": {small, "", func(x *tab, c *cluster) {

@@ -296,11 +296,14 @@ func TestDashboardReadsOlderHosts(t *testing.T) {
 	c := small()
 	handler := newFixture(kindCases["degraded"].cause).api()
 	c.real = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/v1/health" {
+		switch r.URL.Path {
+		case "/v1/status":
+			fmt.Fprint(w, strings.Replace(fetch(handler, r.URL.Path), `"problems"`, `"unknown"`, 1))
+		case "/v1/health":
+			fmt.Fprint(w, `{"ok": false, "problems": ["web1 is degraded: vda is full"]}`)
+		default:
 			handler.ServeHTTP(w, r)
-			return
 		}
-		fmt.Fprint(w, `{"ok": false, "problems": ["web1 is degraded: vda is full"]}`)
 	})
 	x := open(chromium(t), t, c, desk, "")
 	x.untilText("h1", "web1 is degraded: vda is full")

@@ -80,20 +80,45 @@ func (h *Hour) Note(end time.Time, measured map[string]Sample) {
 
 // Of returns the hour before end for one guest, or for all guests combined if name is empty.
 func (h *Hour) Of(name string, end time.Time) apiv1.History {
-	all := samples{}
+	all, worst := samples{}, peaks{}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for guest, s := range h.guests {
 		if guest == name || name == "" {
 			all.add(s)
 		}
+		if name == "" {
+			worst.note(s, guest, guest)
+		}
 	}
-	return all.hourBefore(end)
+	return worst.named(all.hourBefore(end))
+}
+
+// peaks are the highest values so far, and the guests that had them.
+type peaks struct {
+	output, stood           float32
+	outputGuest, stoodGuest string
+}
+
+func (p *peaks) note(s samples, outputGuest, stoodGuest string) {
+	for _, x := range s {
+		if x.Output > p.output {
+			p.output, p.outputGuest = x.Output, outputGuest
+		}
+		if x.Stood > p.stood {
+			p.stood, p.stoodGuest = x.Stood, stoodGuest
+		}
+	}
+}
+
+func (p *peaks) named(h apiv1.History) apiv1.History {
+	h.OutputPeakGuest, h.StoodPeakGuest = p.outputGuest, p.stoodGuest
+	return h
 }
 
 // Merge combines the histories of several hosts into the hour before end.
 func Merge(end time.Time, hosts []apiv1.History) apiv1.History {
-	all := samples{}
+	all, worst := samples{}, peaks{}
 	for _, h := range hosts {
 		one, first := samples{}, stepNumber(h.End)-int32(len(h.Output))+1
 		for i := range min(len(h.Output), len(h.Stood), len(h.Rate)) {
@@ -102,8 +127,9 @@ func Merge(end time.Time, hosts []apiv1.History) apiv1.History {
 			}
 		}
 		all.add(one)
+		worst.note(one, h.OutputPeakGuest, h.StoodPeakGuest)
 	}
-	return all.hourBefore(end)
+	return worst.named(all.hourBefore(end))
 }
 
 func (s samples) add(more samples) {

@@ -130,3 +130,19 @@ func TestMergeTakesAnything(t *testing.T) {
 		t.Errorf("got %v and %v, want no values for the last two steps", value(got.Output, 0), value(got.Output, 1))
 	}
 }
+
+func TestHistoryNamesTheGuestsBehindItsPeaks(t *testing.T) {
+	var h1, h2 Hour
+	now := time.Unix(1_800_000_000, 0)
+	h1.Note(now.Add(-Step), map[string]Sample{"slow": {Output: 90, Stood: 1}, "a": {Output: 5, Stood: 2}})
+	h1.Note(now, map[string]Sample{"slow": {Output: 1}, "a": {Output: 5}})
+	h2.Note(now, map[string]Sample{"busy": {Output: 7, Stood: 30}, "b": {Output: 8, Stood: 3}})
+	for _, hosts := range [][]apiv1.History{{h1.Of("", now), h2.Of("", now)}, {h2.Of("", now), h1.Of("", now)}} {
+		if got := Merge(now, hosts); got.OutputPeakGuest != "slow" || got.StoodPeakGuest != "busy" {
+			t.Errorf("got %q and %q, want slow and busy", got.OutputPeakGuest, got.StoodPeakGuest)
+		}
+	}
+	if got := h1.Of("a", now); got.OutputPeakGuest != "" {
+		t.Errorf("got %q in the history of one guest, want no name", got.OutputPeakGuest)
+	}
+}

@@ -2,12 +2,14 @@
 
 import {h} from './dom.js';
 import {hourOf, ms, percent, rate} from './words.js';
+import {toGuest} from './routes.js';
 
 const [width, height] = [360, 56];
 
 const measures = [
   {
     field: 'output_ms',
+    peakGuest: 'output_peak_guest',
     name: 'Added latency',
     unit: ms,
     least: 10,
@@ -15,6 +17,7 @@ const measures = [
   },
   {
     field: 'stood_percent',
+    peakGuest: 'stood_peak_guest',
     name: 'Time paused',
     unit: percent,
     least: 5,
@@ -94,6 +97,7 @@ function chart(m, history) {
       h('path', {class: 'line', d: line(values, top)}),
     ),
     h('div', {class: 'axis'}, h('span', null, '1 h ago'), h('span', null, text), h('span', null, 'now')),
+    history[m.peakGuest] && h('p', {class: 'peak'}, 'Peak caused by ', toGuest(history[m.peakGuest])),
   );
 }
 
@@ -156,5 +160,25 @@ export function charts(history) {
     {class: 'charts'},
     measures.map((m) => chart(m, history)),
     table(history),
+  );
+}
+
+// slowest lists the guests whose output waits longest now.
+export function slowest(protections) {
+  const list = protections.filter((p) => p.stats?.output_ms_p50).sort((a, b) => b.stats.output_ms_p50 - a.stats.output_ms_p50);
+  const cells = (p) => [ms(p.stats.output_ms_p50), percent(p.stats.stood_percent || 0)].map((text) => h('td', null, text));
+  return (
+    list.length > 0 &&
+    h(
+      'section',
+      {class: 'card figures', id: 'slowest'},
+      h('h2', null, 'Slowest guests now'),
+      h(
+        'table',
+        null,
+        h('thead', null, h('tr', null, ['Guest', 'Added latency', 'Time paused'].map((text) => h('th', {scope: 'col'}, text)))),
+        h('tbody', null, list.slice(0, 5).map((p) => h('tr', null, h('th', {scope: 'row'}, toGuest(p.domain)), cells(p)))),
+      ),
+    )
   );
 }

@@ -1,8 +1,8 @@
 // A request for a drain or a move carries the harm that the operator has seen in its plan. A guest that would suffer more waits.
 
 import {order} from './api.js';
-import {say} from './dom.js';
-import {ours} from './words.js';
+import {h, say} from './dom.js';
+import {many, ours} from './words.js';
 import {known} from './store.js';
 
 const consentLevel = 9; // core.Since["Request.consent"]
@@ -31,6 +31,21 @@ function describe(g) {
 const brokenRules = (g) =>
   (g.breaks || []).map((rule) => ({tone: 'warn', harmful: true, text: say`${g.domain}: ${rule.effect}.`}));
 
+const fewLines = 5;
+
+// condensed puts the warnings of a long plan first, and folds its harmless lines away.
+function condensed(lines) {
+  if (lines.length <= fewLines) return lines;
+  const warnings = lines.filter((line) => line.tone !== 'good');
+  const harmless = lines.filter((line) => line.tone === 'good').map((line) => h('p', null, line.text));
+  const summary = h('summary', null, `${many(harmless.length, 'guest')} will get a new replica`);
+  return [
+    warnings.length > fewLines && {tone: 'warn', text: h('strong', null, `${warnings.length} warnings follow.`)},
+    ...warnings,
+    harmless.length > 0 && {tone: 'good', text: h('details', null, summary, harmless)},
+  ].filter(Boolean);
+}
+
 // unplanned describes work without a plan. moving lists the guests that would move.
 function unplanned(error, moving) {
   const lines = [{tone: 'warn', harmful: true, text: say`The effects cannot be predicted: ${error.message}`}];
@@ -57,7 +72,7 @@ export function planned(work) {
       plans = [];
       try {
         plans = await order('POST', '/v1/plan', work);
-        return [...plans.flatMap((g) => [describe(g), ...brokenRules(g)]), ...limits];
+        return [...condensed(plans.flatMap((g) => [describe(g), ...brokenRules(g)])), ...limits];
       } catch (e) {
         const moving = known.status.protections.filter((p) => p.domain === work.move || p.primary === work.drain);
         return [...unplanned(e, moving), ...limits];

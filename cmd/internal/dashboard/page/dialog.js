@@ -114,7 +114,7 @@ function draw(o) {
         {class: 'buttons'},
         h(
           'button',
-          {id: 'close', value: 'close', class: asking || o.stage === 'doing' ? '' : 'main'},
+          {id: 'close', value: 'close', formnovalidate: true, class: asking || o.stage === 'doing' ? '' : 'main'},
           asking && !no ? 'Cancel' : 'Close',
         ),
         asking && !no && verb && h('button', {id: 'do', class: 'main', value: 'do'}, verb),

@@ -1,8 +1,8 @@
 // The cluster's decisions and its alarms, in whole words.
 
 import {h, say} from './dom.js';
-import {lasting, ours, planned, shape, when} from './words.js';
-import {toGuest, toHost} from './routes.js';
+import {lasting, ours, planned, shape, similar, when} from './words.js';
+import {some, toGuest, toHost} from './routes.js';
 
 const guest = (e) => toGuest(e.domain);
 const node = (e) => (e.node ? toHost(e.node) : 'a host');
@@ -200,40 +200,33 @@ const subjectOf = (a) => (a.guest ? toGuest(a.guest) : a.host ? toHost(a.host) :
 
 const worst = ['CRITICAL', 'MAJOR', 'MINOR', 'WARNING'];
 
+// alarmItem shows one alarm, or many of one type with the newest as an example.
+function alarmItem(list) {
+  const [a] = list;
+  const subject = list.length === 1 ? subjectOf(a) : some(list.map((x) => x.guest || x.host), a.guest ? toGuest : toHost);
+  return h(
+    'li',
+    {key: a.id},
+    h('span', {class: 'mark'}, shape(severe[a.severity] || 'quiet')),
+    h(
+      'div',
+      null,
+      h('p', null, subject, ': ', wrong(a.type), h('span', {class: 'severity'}, ` (${a.severity.toLowerCase()})`)),
+      a.cause && h('p', {class: 'cause'}, list.length > 1 && [subjectOf(a), ': '], h('bdi', null, ours(a.cause))),
+    ),
+    h('span', {class: 'since'}, 'for ', lasting(a.since)),
+  );
+}
+
 export function alarmList(all, most = 200) {
   if (!all) return h('p', {class: 'none'}, all === undefined ? 'Loading…' : 'Alarms are not available.');
   if (all.length === 0) return h('p', {class: 'none'}, 'No active alarms.');
-  const alarms = all.toSorted(
-    (a, b) => worst.indexOf(a.severity) - worst.indexOf(b.severity) || (a.since < b.since ? 1 : -1),
+  const groups = similar(
+    all.toSorted((a, b) => worst.indexOf(a.severity) - worst.indexOf(b.severity) || (a.since < b.since ? 1 : -1)),
+    (a) => a.type,
   );
   return [
-    h(
-      'ul',
-      {class: 'events'},
-      alarms
-        .slice(0, most)
-        .map((a) =>
-          h(
-            'li',
-            {key: a.id},
-            h('span', {class: 'mark'}, shape(severe[a.severity] || 'quiet')),
-            h(
-              'div',
-              null,
-              h(
-                'p',
-                null,
-                subjectOf(a),
-                ': ',
-                wrong(a.type),
-                h('span', {class: 'severity'}, ` (${a.severity.toLowerCase()})`),
-              ),
-              a.cause && h('p', {class: 'cause'}, h('bdi', null, ours(a.cause))),
-            ),
-            h('span', {class: 'since'}, 'for ', lasting(a.since)),
-          ),
-        ),
-    ),
-    all.length > most && h('p', null, h('a', {href: '#events'}, `${all.length - most} more`)),
+    h('ul', {class: 'events'}, groups.slice(0, most).map(alarmItem)),
+    groups.length > most && h('p', null, h('a', {href: '#events'}, `${groups.slice(most).flat().length} more`)),
   ];
 }

@@ -8,7 +8,7 @@ import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
 import {guestsOf, oneGuest} from './picture.js';
 import {known, question} from './store.js';
-import {canPower, moveGuest, powerGuest, protectGuest, unprotectGuest} from './orders.js';
+import {canPower, canStart, moveGuest, powerGuest, protectGuest, startGuest, unprotectGuest} from './orders.js';
 import {toGuest, toHost} from './routes.js';
 
 const find = (name) => known.status && known.status.protections.find((p) => p.domain === name);
@@ -191,6 +191,8 @@ export function guestView(name) {
         {class: 'orders'},
         p
           ? [
+              canStart(p) &&
+                h('button', {type: 'button', class: 'main', id: 'start', onclick: () => startGuest(name)}, 'Start…'),
               p.phase === 'protected' &&
                 !p.moving &&
                 h('button', {type: 'button', id: 'move', onclick: () => moveGuest(name)}, say`Move to ${p.backup}…`),

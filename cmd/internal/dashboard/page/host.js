@@ -2,7 +2,7 @@
 
 import {get} from './api.js';
 import {h, say} from './dom.js';
-import {bytes, hostState, many, shape} from './words.js';
+import {bytes, downFirst, hostState, many, shape} from './words.js';
 import {drainHost, undrainHost} from './orders.js';
 import {eventList} from './events.js';
 import {fateList, summary} from './deaths.js';
@@ -17,7 +17,7 @@ export const hostQuestions = () => [question('deaths', () => get('/v1/if-dead', 
 function names(guests) {
   const item = (g) =>
     h('li', {key: g.name}, shape(g.state.tone), toGuest(g.name), h('span', {class: 'word'}, ' ', g.state.word));
-  const sorted = guests.toSorted((a, b) => a.name.localeCompare(b.name, undefined, {numeric: true}));
+  const sorted = guests.toSorted(downFirst);
   return [
     h('ul', {class: 'names even'}, sorted.slice(0, shown).map(item)),
     sorted.length > shown &&

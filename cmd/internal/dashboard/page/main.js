@@ -12,7 +12,7 @@ import {get} from './api.js';
 import {h, patch, say} from './dom.js';
 import {alarmList, eventList} from './events.js';
 import {at} from './words.js';
-import {charts} from './charts.js';
+import {charts, slowest} from './charts.js';
 import {deathCards, deathView, networkCard} from './deaths.js';
 import {guestQuestions, guestView} from './guest.js';
 import {here} from './routes.js';
@@ -84,6 +84,7 @@ const views = {
         'The last hour. Latency and time paused are those of the worst guest. Traffic is the total for all guests.',
       ),
       h('section', {class: 'card big'}, charts(known.view.history)),
+      slowest(known.status.protections),
     ],
   },
   events: {

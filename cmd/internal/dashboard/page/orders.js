@@ -2,7 +2,7 @@
 
 import {get, guestPath, hostPath, order, pause, Refusal} from './api.js';
 import {h, say} from './dom.js';
-import {many, ours} from './words.js';
+import {at, many, ours} from './words.js';
 import {planned} from './consent.js';
 import {ask} from './dialog.js';
 import {guestsOf} from './picture.js';
@@ -136,7 +136,7 @@ export function powerGuest(name, verb) {
       verb: `${verb} guest`,
       fields: h('label', null, box, ' Force it, and lose any unsaved data'),
       what: stop
-        ? [say`${name} will shut down on ${p.primary}.`, 'Run hamgr start to start it again.']
+        ? [say`${name} will shut down on ${p.primary}.`, 'It stays off until you start it again.']
         : [say`${name} will reboot on ${p.primary}.`, 'Its connections will be dropped.'],
     };
   };
@@ -148,6 +148,64 @@ export function powerGuest(name, verb) {
       if (p.phase === 'lost') throw new Refusal({message: `${name} is lost: ${ours(p.reason || '')}`});
       if (p.phase === 'off') tell('good', say`${name} is off.`, true);
       return p.phase === 'off';
+    });
+  });
+}
+
+export const canStart = (p) => Boolean(p) && (['off', 'lost'].includes(p.phase) || p.wait?.code === 'dependency');
+
+// staleCopy returns the warning about booting a guest from a copy that lacks its last writes, if that is an option.
+function staleCopy(p, hostDown) {
+  const {node, of, complete, unclean, not_booted: notBooted} = p.spare || {};
+  if (!node || node === p.primary || complete || notBooted || !(p.phase === 'lost' || (p.phase === 'off' && hostDown)))
+    return null;
+  return [
+    say` Boot from the stale copy on ${node}, and lose all writes after ${at(of)}. `,
+    unclean && 'That copy is not crash-consistent, so its file systems and databases may be corrupt. ',
+    say`${p.primary} must be powered off.`,
+  ];
+}
+
+// whereItStarts says what a start without the loss of writes would do.
+function whereItStarts(p, hostDown) {
+  if (p.wait?.code === 'dependency') return say`${p.domain} will start without waiting for ${p.wait.for}.`;
+  if (!hostDown) return say`${p.domain} will boot on ${p.primary} from its most recent disks.`;
+  if (p.spare?.complete || p.spare?.not_booted)
+    return say`${p.primary} is unreachable, so ${p.domain} will boot on ${p.spare.node}. Make sure that it is not running on ${p.primary}.`;
+  return null;
+}
+
+// startGuest starts a guest that is off, lost or waiting for another one. It has the warnings of hamgr start.
+export function startGuest(name) {
+  let loseWrites = false;
+  let offered = false;
+  const plan = () => {
+    const p = find(name);
+    const title = say`Start ${name}`;
+    if (!canStart(p)) return {title, what: [], stamp: stampOf(p), no: 'The guest is not off or lost.'};
+    const hostDown = known.status.nodes.some((n) => n.name === p.primary && n.state === 'silent');
+    const [where, stale] = [whereItStarts(p, hostDown), staleCopy(p, hostDown)];
+    const stamp = [stampOf(p), hostDown, JSON.stringify(p.spare)].join();
+    const stuck = say`The newest disks of ${name} are on ${p.primary}, which is unreachable. Bring that host back to start it without data loss.`;
+    if (!where && !stale) return {title, what: [], stamp, no: stuck};
+    offered = Boolean(stale);
+    const box = h('input', {
+      type: 'checkbox',
+      id: 'lose-writes',
+      required: !where,
+      checked: loseWrites,
+      onchange: (e) => (loseWrites = e.target.checked),
+    });
+    return {title, stamp, verb: 'Start guest', what: [where || stuck], fields: stale && h('label', null, box, stale)};
+  };
+  ask(plan, async (tell, closed) => {
+    const began = await order('POST', guestPath(name) + '/failover', {lose_newer_writes: offered && loseWrites});
+    tell('busy', say`Starting ${name}…`);
+    await each(guestPath(name), closed, (p) => {
+      if (p.phase === 'recovering' || new Date(p.since) < new Date(began.since)) return false; // This host may lag behind.
+      if (['lost', 'off'].includes(p.phase)) throw new Refusal({message: `${name} is ${p.phase}: ${ours(p.reason || '')}`});
+      tell('good', say`${name} is running on ${p.primary}.`, true);
+      return true;
     });
   });
 }

@@ -1,14 +1,17 @@
 // The cluster as a picture: a column for each host, a row for each guest, with a box where it runs and another where its replica is.
+// If the columns do not fit, the hosts are a table, and each row names its two hosts.
 
 import {h, patch, plain, say} from './dom.js';
-import {bytes, guestState, hostState, many, modes, ms, problems, shape} from './words.js';
-import {fit, guestLink, hostLink, toHost} from './routes.js';
+import {bytes, downFirst, guestState, hostState, inOrder, many, modes, ms, problems, shape} from './words.js';
+import {fit, guestLink, hostLink, some, toHost} from './routes.js';
 import {Rows} from './rows.js';
 
 const few = 24; // guests up to which rows are large, and nobody needs to search
 const narrowest = 62; // px of a column that has room for a word
 const narrowestWithWords = 96; // the same where its figures have their names there, too
-const labelWidth = 280; // px, as in page.css
+const stateWidth = 164; // px between a guest's name and the columns, as in page.css
+const hostMargin = 38; // px around a host's name in its column
+const tableRows = {wide: 12, narrow: 3}; // more hosts than these are folded away, so that the guests stay in sight
 
 const list = h('ul', {class: 'rows', own: true, 'aria-label': 'Guests'});
 const choice = {text: '', by: ''};
@@ -29,6 +32,7 @@ export function guestsOf(known) {
     atRisk: new Set((status.limits || []).flatMap((l) => l.guests || [])),
     paused: guestsWith((item) => item.kind === 'paused'),
     degraded: guestsWith((item) => item.degrades),
+    startFailed: guestsWith((item) => item.kind === 'start-failed'),
     stale: !status.leader || Boolean(status.stale),
   };
   const guests = status.protections.map((p) => ({name: p.domain, p, at: p.primary, state: guestState(p, cluster)}));
@@ -45,10 +49,10 @@ export const isSmall = (known) =>
   known.status.protections.length + (known.guests || []).filter((g) => g.running && !g.protected).length <= few;
 
 const urgency = {bad: 0, warn: 1, busy: 2, good: 3, quiet: 4};
-const byName = (a, b) => a.name.localeCompare(b.name, undefined, {numeric: true});
+const byName = (a, b) => inOrder(a.name, b.name);
 
 const groupings = {
-  state: ['by state', (g) => [urgency[g.state.tone], g.state.word.replace(/ \d+%$/, '')]],
+  state: ['by state', (g) => [urgency[g.state.tone] - (g.state.down ? 10 : 0), g.state.word.replace(/ \d+%$/, '')]],
   host: ['by host', (g) => [0, 'on ' + plain(g.at)]],
   replica: [
     'by backup host',
@@ -59,18 +63,26 @@ const groupings = {
 
 function grouped(guests, by) {
   const of = groupings[by][1];
-  if (!of(guests[0] || {state: {tone: 'good', word: ''}, p: {}})) return [{guests: guests.toSorted(byName)}];
+  if (!of(guests[0] || {state: {tone: 'good', word: ''}, p: {}})) return [{guests: guests.toSorted(downFirst)}];
   const groups = new Map();
   for (const g of guests) {
     const [rank, title] = of(g);
     if (!groups.has(title)) groups.set(title, {rank, title, guests: []});
     groups.get(title).guests.push(g);
   }
-  const sorted = [...groups.values()].sort(
-    (a, b) => a.rank - b.rank || a.title.localeCompare(b.title, undefined, {numeric: true}),
-  );
-  for (const group of sorted) group.guests.sort(byName);
-  return sorted;
+  for (const group of groups.values()) group.guests.sort(downFirst);
+  const anyDown = (group) => Boolean(group.guests[0].state.down);
+  return [...groups.values()].sort((a, b) => anyDown(b) - anyDown(a) || a.rank - b.rank || inOrder(a.title, b.title));
+}
+
+const ruler = new OffscreenCanvas(1, 1).getContext('2d');
+
+// widest returns the px that the longest names need in bold type.
+function widest(names, size) {
+  ruler.font = `600 ${size}px ${getComputedStyle(document.body).fontFamily}`;
+  const longest = names.reduce((most, name) => Math.max(most, name.length), 0);
+  const candidates = names.filter((name) => name.length >= longest - 2);
+  return Math.ceil(candidates.reduce((most, name) => Math.max(most, ruler.measureText(name).width), 0)) + 2;
 }
 
 function matches(g, text) {
@@ -210,6 +222,16 @@ function heads(nodes, names, guests) {
   ];
 }
 
+// folded hides a long table of hosts behind a line that names those with a fault.
+function folded(nodes, table) {
+  const faulty = nodes.filter((n) => ['bad', 'warn'].includes(hostState(n).tone)).map((n) => n.name);
+  const line = [
+    many(nodes.length, 'host'),
+    faulty.length > 0 && [`, ${faulty.length} with a fault: `, some(faulty, (name) => h('bdi', null, name))],
+  ];
+  return h('details', {class: 'hosts', ontoggle: () => rows.draw()}, h('summary', null, line), table);
+}
+
 function tools(total, found) {
   const changed = (field) => (e) => {
     choice[field] = e.target.value;
@@ -259,24 +281,28 @@ export function picture(section, known) {
   choice.by ||= large ? 'name' : 'state';
   const found = guests.filter((g) => matches(g, choice.text));
   const all = section.clientWidth;
-  const beside = (all - labelWidth) / hosts.length >= narrowest;
-  const above = all / hosts.length >= narrowestWithWords;
+  const nameWidth = Math.min(Math.max(116, widest(guests.map((g) => g.name), 15)), Math.round(all * 0.4));
+  const hostWidth = Math.min(widest([...names.values()], 16) + hostMargin, 240);
+  const beside = (all - nameWidth - stateWidth) / hosts.length >= Math.max(narrowest, hostWidth);
+  const above = all / hosts.length >= Math.max(narrowestWithWords, hostWidth);
   const wide = all >= 640 && (beside || !above); // the names of guests are beside their boxes, not above them
   const drawn = wide ? beside : above;
-  for (const [name, on] of Object.entries({cluster: true, wide, drawn, large})) section.classList.toggle(name, on);
+  const fold = !drawn && hosts.length > tableRows[wide ? 'wide' : 'narrow'];
+  const classes = {cluster: true, wide, drawn, large, 'long-hosts': hostWidth > 90};
+  for (const [name, on] of Object.entries(classes)) section.classList.toggle(name, on);
   patch(
     section,
     h('h2', {class: 'unseen'}, 'Hosts and guests'),
     !large && tools(guests.length, found.length),
     h(
       'div',
-      {class: 'field', style: {'--hosts': hosts.length}},
-      h(
+      {class: 'field', style: {'--hosts': hosts.length, '--name': `${nameWidth}px`, '--host': `${hostWidth}px`}},
+      drawn && h(
         'div',
         {class: 'bands', 'aria-hidden': 'true'},
         nodes.map((n) => h('i', {key: n.name, class: hostState(n).tone})),
       ),
-      h(
+      drawn && h(
         'div',
         {class: 'strip', 'aria-hidden': 'true'},
         h(
@@ -285,7 +311,7 @@ export function picture(section, known) {
           nodes.map((n) => h('span', {key: n.name}, shape(hostState(n).tone), h('bdi', null, fit(names.get(n.name))))),
         ),
       ),
-      heads(nodes, names, guests),
+      fold ? folded(nodes, heads(nodes, names, guests)) : heads(nodes, names, guests),
       list,
     ),
     guests.length === 0 && h('p', {class: 'none'}, 'No guests.'),

@@ -15,6 +15,15 @@ export function fit(name) {
 export const toGuest = (name, props) => h('a', {href: guestLink(name), ...props}, h('bdi', null, name));
 export const toHost = (name, props) => h('a', {href: hostLink(name), ...props}, h('bdi', null, name));
 
+// some lists the first few names as links, and says how many more there are.
+export function some(names, link) {
+  const first = names.slice(0, 3);
+  const more = names.length - first.length;
+  return first
+    .flatMap((name, i) => [i > 0 && (i === first.length - 1 && !more ? ' and ' : ', '), link(name)])
+    .concat(more > 0 && ` and ${more} more`);
+}
+
 // here is the view that the address names, and of what.
 export function here() {
   const [view, name] = location.hash.slice(1).split('/', 2);

@@ -62,7 +62,9 @@ export async function start(tell) {
 // look asks for the cluster. Whatever gives an order does so, too, before it says what will happen.
 export async function look() {
   try {
-    const [status, health] = await Promise.all([get('/v1/status'), get('/v1/health')]);
+    const status = await get('/v1/status');
+    const items = status.problems; // An older host omits them.
+    const health = items ? {items, ok: items.every((item) => item.advisory)} : await get('/v1/health');
     Object.assign(known, {status, health, asOf: Date.now(), lost: null});
   } catch (e) {
     known.lost = {since: known.lost ? known.lost.since : Date.now(), error: e};

@@ -1,26 +1,18 @@
 // The sentence at the top: whether all is well, and if not, what is wrong and what to do.
 
 import {h, say} from './dom.js';
-import {at, many, ours, problems, sentence, shape} from './words.js';
-import {toGuest, toHost} from './routes.js';
+import {at, many, ours, problems, sentence, shape, similar} from './words.js';
+import {guestsOf} from './picture.js';
+import {some, toGuest, toHost} from './routes.js';
 
 const tones = ['bad', 'warn', 'busy', 'quiet'];
-const shown = 4; // findings; the others are folded away
+const shown = () => (innerWidth > 640 ? 4 : 0); // findings; the others are folded away
 const noLeader = 'The cluster has no leader, so failover is not possible.';
-
-// names are some, and how many more.
-function names(list) {
-  const some = list.slice(0, 3).map((p) => p.domain);
-  const more = list.length - some.length;
-  return some
-    .flatMap((name, i) => [i > 0 && (i === some.length - 1 && !more ? ' and ' : ', '), toGuest(name)])
-    .concat(more > 0 && ` and ${more} more`);
-}
 
 function guests(list, one, all) {
   return list.length === 1
     ? say`${toGuest(list[0].domain)} ${one}`
-    : [`${list.length} guests ${all}: `, ...names(list), '.'];
+    : [`${list.length} guests ${all}: `, ...some(list.map((p) => p.domain), toGuest), '.'];
 }
 
 // phases summarize the guests that share a phase, because a host failure affects hundreds at once.
@@ -54,7 +46,7 @@ const phases = {
 // linked returns the message of a problem, with a link to the guest or host that it starts with.
 function linked({guest, host, message}) {
   const name = guest || host;
-  const text = message.includes(': ') ? message : message + '.';
+  const text = message.endsWith('.') ? message : message + '.';
   if (!name || !text.startsWith(name + ' is ')) return h('bdi', null, ours(text));
   return [(guest ? toGuest : toHost)(name), h('bdi', null, ours(text.slice(name.length)))];
 }
@@ -68,7 +60,21 @@ function finding(item, status) {
     return ['bad', linked(item), h('bdi', null, `${ours(status.stale.reason)}. Showing the last known state.`)];
   if (item.advisory) return ['quiet', linked(item), advice];
   const passing = item.kind === 'starting' || item.kind === 'host-stopping';
-  return [passing ? 'busy' : item.severity === 'CRITICAL' ? 'bad' : 'warn', linked(item), advice];
+  return [passing ? 'busy' : item.severity === 'CRITICAL' || item.kind === 'waiting' ? 'bad' : 'warn', linked(item), advice];
+}
+
+// pattern is the same for problems that differ only in names and figures, as in package problem.
+function pattern({kind, guest, host, message}) {
+  if (!guest && !host) return message;
+  return kind + message.split(/[ ,;:()]+/).filter((word) => word !== guest && word !== host && !/\d/.test(word)).join(' ');
+}
+
+// groupFinding is the finding of the first of several similar problems, with the names of the others.
+function groupFinding([item, ...others], status) {
+  const [tone, what, todo] = finding(item, status);
+  if (others.length === 0) return [tone, what, todo];
+  const names = [...new Set(others.map((x) => x.guest || x.host))];
+  return [tone, what, [todo, ` ${others.length} similar problems concern `, some(names, item.guest ? toGuest : toHost), '.']];
 }
 
 // findings renders the cluster's problems, the worst first.
@@ -81,11 +87,10 @@ function findings(status, health) {
     if (list.length) out.push(summarize(list));
   }
   const seen = new Set(); // the hosts that share a problem have one item each
-  for (const item of items) {
-    if (item.kind in phases || seen.has(item.message)) continue;
-    seen.add(item.message);
-    if (item.kind === 'no-leader' && status.stale) out.unshift(finding(item, status));
-    else out.push(finding(item, status));
+  const rest = items.filter((item) => !(item.kind in phases) && !seen.has(item.message) && seen.add(item.message));
+  for (const group of similar(rest, pattern)) {
+    if (group[0].kind === 'no-leader' && status.stale) out.unshift(finding(group[0], status));
+    else out.push(groupFinding(group, status));
   }
   return out
     .map(([tone, what, todo]) => ({tone, what, todo}))
@@ -106,16 +111,30 @@ function well(status, guests) {
   ];
 }
 
-export function verdict({status, health, guests: all, lost, asOf}) {
+// outage counts the guests that are down. Without a leader, the responding host may be the one that is cut off.
+function outage(known) {
+  const down = guestsOf(known).filter((g) => g.state.down);
+  const verb = !known.status.leader || known.status.stale ? 'may be' : down.length === 1 ? 'is' : 'are';
+  return down.length > 0 && {
+    text: h('span', {class: 'outage'}, `${many(down.length, 'guest')} ${verb} down. `),
+    bad: down.some((g) => g.state.tone === 'bad'),
+  };
+}
+
+export function verdict(known) {
+  const {status, health, guests: all, lost, asOf} = known;
   const list = findings(status, health);
   const [what, todo] = well(status, all);
   const healthy = problems({status, health}).every((item) => item.advisory);
   let [first, ...others] = healthy ? [{tone: status.protections.length ? 'good' : 'quiet', what, todo}, ...list] : list;
+  const down = outage(known);
+  if (down) first = {...first, tone: down.bad ? 'bad' : first.tone, what: [down.text, first.what]};
   if (lost)
     [first, others] = [
       {tone: 'quiet', what: 'Cluster unreachable', todo: ['Last known state, at ', at(asOf), ': ', first.what]},
       [],
     ];
+  const listed = Math.min(shown(), others.length);
   const item = (f) => h('li', null, shape(f.tone), h('span', null, f.what, ' ', h('span', {class: 'todo'}, f.todo)));
   return h(
     'section',
@@ -126,13 +145,13 @@ export function verdict({status, health, guests: all, lost, asOf}) {
       shape(first.tone),
       h('div', null, h('h1', {id: 'title', tabindex: '-1'}, first.what), h('p', null, first.todo)),
     ),
-    others.length > 0 && h('ul', {class: 'findings'}, others.slice(0, shown).map(item)),
-    others.length > shown &&
+    listed > 0 && h('ul', {class: 'findings'}, others.slice(0, listed).map(item)),
+    others.length > listed &&
       h(
         'details',
         null,
-        h('summary', null, many(others.length - shown, 'more problem')),
-        h('ul', {class: 'findings'}, others.slice(shown, 100).map(item)),
+        h('summary', null, many(others.length - listed, 'more problem')),
+        h('ul', {class: 'findings'}, others.slice(listed, 100).map(item)),
       ),
   );
 }

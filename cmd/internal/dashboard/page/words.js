@@ -53,13 +53,16 @@ export function problems({health, status}) {
 export const sentence = (text) => (text ? text[0].toUpperCase() + text.slice(1) + '.' : '');
 
 // guestState returns a guest's state as a tone and a word. Only a guest that would survive the next failure is green.
-// cluster has the names of unreachable hosts and of guests that are at risk, paused or degraded, and whether the status may be out of date.
+// down is set if it should be running and is not, as in the command's down.go.
+// cluster has the names of unreachable hosts and of guests that are at risk, paused, degraded or have failed to start, and whether the status may
+// be out of date.
 export function guestState(p, cluster) {
   if (!p.phase) return {tone: 'quiet', word: 'unprotected'};
+  if (p.phase === 'lost') return {tone: 'bad', word: 'lost', down: true};
+  if (p.waiting) return {tone: 'bad', word: 'down, waiting', down: true, box: ['lost', 'down']};
+  if (cluster.startFailed.has(p.domain)) return {tone: 'bad', word: 'failed to start', down: true};
   if (p.phase === 'off') return {tone: 'quiet', word: 'off'};
-  if (p.phase === 'lost') return {tone: 'bad', word: 'lost'};
-  if (p.waiting) return {tone: 'warn', word: 'down, waiting', box: ['alone', 'down']};
-  if (cluster.unreachable.has(p.primary)) return {tone: 'warn', word: 'host down', box: ['runs', 'unknown']};
+  if (cluster.unreachable.has(p.primary)) return {tone: 'bad', word: 'host down', down: true, box: ['lost', 'unknown']};
   const copied = p.stats && p.stats.sync_percent;
   switch (p.phase) {
     case 'protected':
@@ -67,7 +70,7 @@ export function guestState(p, cluster) {
     case 'syncing':
       return {tone: 'busy', word: copied ? `syncing ${Math.min(copied, 99)}%` : 'syncing'};
     case 'recovering':
-      return {tone: 'busy', word: p.cold_start ? 'rebooting' : 'failing over'};
+      return {tone: 'busy', word: p.cold_start ? 'rebooting' : 'failing over', down: true};
     case 'solo':
       return {tone: 'warn', word: 'no replica'};
   }
@@ -104,6 +107,25 @@ export function hostState(n) {
   if (n.drained) return {tone: 'quiet', word: 'drained'};
   if (n.leaving) return {tone: 'busy', word: 'stopping'};
   return {tone, word};
+}
+
+const collator = new Intl.Collator(undefined, {numeric: true});
+export const inOrder = (a, b) => collator.compare(a, b);
+
+// downFirst compares two guests: those that are down come first, and the others by name.
+export const downFirst = (a, b) => Boolean(b.state.down) - Boolean(a.state.down) || inOrder(a.name, b.name);
+
+const groupFrom = 4;
+
+// similar returns a list of lists. Items with the same key share one if there are many, and the others each have their own.
+export function similar(items, keyOf) {
+  const groups = new Map();
+  for (const item of items) {
+    const key = keyOf(item);
+    if (!groups.has(key)) groups.set(key, []);
+    groups.get(key).push(item);
+  }
+  return [...groups.values()].flatMap((list) => (list.length < groupFrom ? list.map((item) => [item]) : [list]));
 }
 
 export const many = (n, one, more = one + 's') => `${n} ${n === 1 ? one : more}`;
