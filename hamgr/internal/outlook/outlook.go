@@ -83,7 +83,8 @@ func situationOf(s core.State, v core.View) situation {
 		dead, _ := v.Dead(name)
 		now.anyDead = now.anyDead || dead
 		now.nodes[name] = condition{
-			alive: slices.Contains(v.Alive, name), dead: dead, silent: v.HostSilence(name) > 0,
+			alive: slices.Contains(v.Alive, name), dead: dead,
+			silent:      v.HostSilence != nil && v.HostSilence(name) > 0,
 			processGone: v.ProcessGone != nil && v.ProcessGone(name),
 		}
 	}
