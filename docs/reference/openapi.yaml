@@ -1315,6 +1315,28 @@ paths:
       tags:
         - cluster
       x-required-role: operator
+  /v1/backup-claims:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-backup-claims
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupShareRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/BackupShare'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Ask for a host's share of the scheduled backups
+      tags:
+        - cluster
+      x-required-role: root
   /v1/check:
     get:
       description: 'Required role: operator.'
@@ -2251,6 +2273,11 @@ paths:
           required: true
           schema:
             type: string
+        - description: Do not compare its QEMU with that of all hosts. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: brief
+          schema:
+            type: string
         - description: Wait up to this long for a final result.
           in: query
           name: wait
@@ -2967,6 +2994,12 @@ paths:
     get:
       description: 'Required role: viewer.'
       operationId: get-v1-status
+      parameters:
+        - description: Ask no other node if this one is up to date. Statistics and the state of other hosts may then be missing. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: local
+          schema:
+            type: string
       responses:
         "200":
           content:
@@ -3163,6 +3196,52 @@ components:
             - type: "null"
         path:
           type: string
+      type: object
+    BackupShare:
+      properties:
+        again_ms:
+          type: integer
+        turns:
+          additionalProperties:
+            $ref: '#/components/schemas/BackupTurn'
+          type:
+            - object
+            - "null"
+      type: object
+    BackupShareRequest:
+      properties:
+        dir:
+          type: string
+        end:
+          type: boolean
+        guests:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        lacking:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        lacks_newest:
+          type: boolean
+        node:
+          type: string
+        repeat:
+          type: boolean
+        run:
+          format: date-time
+          type: string
+        since:
+          format: date-time
+          type: string
+        waited_s:
+          type: integer
+        written:
+          type: boolean
       type: object
     BackupTurn:
       properties:
@@ -4318,8 +4397,12 @@ components:
           type:
             - array
             - "null"
+        output_peak_guest:
+          type: string
         step_s:
           type: integer
+        stood_peak_guest:
+          type: string
         stood_percent:
           items:
             anyOf:
@@ -6258,6 +6341,8 @@ components:
             - type: "null"
         keep:
           type: boolean
+        keep_earlier:
+          type: integer
         keeps_copy:
           type: boolean
         keeps_disks:
