@@ -77,7 +77,8 @@ type role struct {
 	agents map[string]*agent // its own and those of the stand-ins
 }
 
-func (*role) Register(*cluster.Config) {}
+// Register allows for a slow start, because all nodes load their state at once.
+func (*role) Register(c *cluster.Config) { c.ReadyWithin = settleLimit }
 
 func (*role) Watch(d *detector.Config, _ serve.Parts) { d.MemoryFree = memoryFree }
 

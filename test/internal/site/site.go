@@ -135,7 +135,12 @@ func (s *Site) createNetwork() (receiver string, err error) {
 		if s.namespace, err = netns.New(); err != nil {
 			return err
 		}
-		if err := netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}); err != nil {
+		lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}
+		err = netlink.LinkSetUp(lo)
+		for host := 0; host < s.Hosts && err == nil; host++ { // A node searches for routes unless its peers are in its subnet.
+			err = netlink.AddrAdd(lo, &netlink.Addr{IPNet: &net.IPNet{IP: net.ParseIP(address(host)), Mask: net.CIDRMask(24, 32)}})
+		}
+		if err != nil {
 			return err
 		}
 		const addr = "127.0.0.1:8080"

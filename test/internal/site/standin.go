@@ -78,6 +78,8 @@ func (s *standIn) LogStatus() apiv1.LogStatus {
 	return apiv1.LogStatus{Last: index, Applied: index, Managers: s.node.Config.Managers, Leader: leader}
 }
 
+func (*standIn) IsLeader() bool { return false }
+
 func (s *standIn) Leader() (name, addr string) {
 	if h := s.leader.Load(); h != nil {
 		return string(h.ID), string(h.Addr)
