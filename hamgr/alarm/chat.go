@@ -29,7 +29,29 @@ func chatText(n Notice, s destination, escapes *strings.Replacer) string {
 	text = escapes.Replace(safetext.Block(text))
 	text = strings.ReplaceAll(text, "](", "] (")
 	runes := []rune(mention.ReplaceAllString(text, "@\u200b")) // a zero-width space
+	if n.summary != nil && len(runes) > maxChatMessage {
+		runes = shortenLines(string(runes))
+	}
 	return string(runes[:min(len(runes), maxChatMessage)])
+}
+
+// minChatLine is enough for the type of an alarm and its host.
+const minChatLine = 50
+
+// shortenLines gives the lines after the first an equal share of a message. Truncating the whole text instead would let
+// a few failed hosts hide the guests that were lost.
+func shortenLines(text string) []rune {
+	lines := strings.Split(text, "\n")
+	out := []rune(lines[0])
+	share := max((maxChatMessage-len(out))/max(len(lines)-1, 1), minChatLine)
+	for _, line := range lines[1:] {
+		runes := []rune("\n" + line)
+		if len(runes) > share {
+			runes = append(runes[:share-1], '…')
+		}
+		out = append(out, runes...)
+	}
+	return out
 }
 
 // chat formats a notice for Slack and compatible services: Mattermost, Rocket.Chat and Google Chat.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -48,8 +49,10 @@ func newSite(t *testing.T, guests int, configure func(*Alarms)) *site {
 	a := New(config.Config{Alarms: receivers}, member{s.agreed, "h3"},
 		func(host string) bool { return host != "h1" || !s.h1Down.Load() }, slog.New(slog.DiscardHandler))
 	a.tune = func(to *sender) {
-		to.transport = func(_ context.Context, list ...Notice) error {
-			time.Sleep(10 * time.Millisecond)
+		to.transport = func(ctx context.Context, list ...Notice) error {
+			if err := wait.Sleep(ctx, 10*time.Millisecond); err != nil {
+				return err
+			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.delivered[to.Type] = append(s.delivered[to.Type], delivery{time.Now(), list})

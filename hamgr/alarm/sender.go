@@ -102,6 +102,7 @@ func (s *sender) shared(n Notice) bool {
 }
 
 // tell tries until the receiver takes the notices, or surely never will. One that is away is waited for.
+// If it does not take several together, each half gets its own attempt, so that one failure cannot lose them all.
 func (s *sender) tell(ctx context.Context, list ...Notice) {
 	began, said := time.Now(), false
 	defer func() {
@@ -122,7 +123,12 @@ func (s *sender) tell(ctx context.Context, list ...Notice) {
 			}
 			return
 		case errors.Is(err, errRefused), errors.Is(err, errFailed) && time.Since(began) > s.patience:
-			s.log.Warn("alarm not delivered", "alarm", list[0].ID, "count", len(list), "err", err)
+			if half := len(list) / 2; half > 0 {
+				s.tell(ctx, list[:half]...)
+				s.tell(ctx, list[half:]...)
+				return
+			}
+			s.log.Warn("alarm not delivered", "alarm", list[0].ID, "err", err)
 			s.outcome(err)
 			return
 		}

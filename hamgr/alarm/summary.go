@@ -25,6 +25,7 @@ type summary struct {
 type group struct {
 	first Notice
 	names []string // of the guests, or else of the hosts
+	holds bool     // false if all of its alarms were raised, but have ended later in the list
 }
 
 // summarize returns one notice that stands for several.
@@ -36,7 +37,7 @@ func summarize(list []Notice) Notice {
 	for _, g := range groups {
 		sum.groups = append(sum.groups, g.line())
 	}
-	worst := groups[0]
+	worst := groups[slices.IndexFunc(groups, func(g *group) bool { return g.holds })]
 	sum.headline = fmt.Sprintf("%s (summary of %d notifications)", worst.title(), len(list))
 	return Notice{Stage: worst.first.Stage, Severity: worst.first.Severity, Time: list[0].Time, summary: sum}
 }
@@ -60,6 +61,7 @@ func groupNotices(list []Notice) (groups []*group) {
 			byTitle[g.title()], groups = g, append(groups, g)
 		}
 		g.names = append(g.names, cmp.Or(n.Guest, n.Host))
+		g.holds = g.holds || n.Stage == last[n.ID]
 	}
 	slices.SortStableFunc(groups, func(a, b *group) int { return cmp.Compare(a.rank(), b.rank()) })
 	return groups
