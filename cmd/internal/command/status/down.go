@@ -65,6 +65,8 @@ func showDown(w io.Writer, s apiv1.Status, down map[string]string) {
 	switch {
 	case s.Leader == "" || s.Stale != nil: // This node may be the one that is cut off.
 		verb = "may be"
+	case count[hostDown] == len(down): // Only this node's link to their hosts may have failed.
+		verb = "may be"
 	case len(down) == 1:
 		verb = "is"
 	}

@@ -64,11 +64,15 @@ func TestCountOfGuestsThatAreDown(t *testing.T) {
 		t.Errorf("got %q, want no count", got)
 	}
 	add("b", "h2", core.Protected)
-	if got, want := overviewOf(s)[0], "warning: 1 guest is down (1 on an unreachable host)"; got != want {
+	if got, want := overviewOf(s)[0], "warning: 1 guest may be down (1 on an unreachable host)"; got != want {
+		t.Errorf("before its host is declared dead: got %q, want %q", got, want)
+	}
+	s.Protections[1].Phase = core.Lost
+	if got, want := overviewOf(s)[0], "warning: 1 guest is down (1 lost)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	s.Leader = ""
-	if got, want := overviewOf(s)[0], "warning: 1 guest may be down (1 on an unreachable host)"; got != want {
+	if got, want := overviewOf(s)[0], "warning: 1 guest may be down (1 lost)"; got != want {
 		t.Errorf("without a leader: got %q, want %q", got, want)
 	}
 }
