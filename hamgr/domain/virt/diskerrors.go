@@ -34,10 +34,14 @@ const diskEvents = "^BLOCK_(IO_ERROR|JOB_.*)$"
 
 // onDiskEvent handles one of diskEvents.
 func (h *Host) onDiskEvent(_ *libvirt.Connect, d *libvirt.Domain, e *libvirt.DomainQemuMonitorEvent) {
-	if e.Event != "BLOCK_IO_ERROR" {
-		h.jobEvents.Add(1)
-	} else if name, err := d.GetName(); err == nil {
+	name, err := d.GetName()
+	if err != nil {
+		return
+	}
+	if e.Event == "BLOCK_IO_ERROR" {
 		h.publishDiskError(name, e.Details)
+	} else {
+		outdateMemos(name)
 	}
 }
 

@@ -45,9 +45,8 @@ type Host struct {
 
 	diskCallbackID *int // nil unless the callback for disk errors is registered
 
-	// jobEvents counts QEMU's events about the block jobs of all guests, and the times when some may have been missed.
-	jobEvents atomic.Uint64
-	inspected sync.Map // maps a guest's name to the *Memo[Info] of InspectCached
+	reconnects atomic.Uint64 // counts the times when events may have been missed
+	inspected  sync.Map      // maps a guest's name to the *Memo[Info] of InspectCached
 
 	disconnected chan struct{} // notified when eventConn is lost
 	down         atomic.Bool   // see Disconnected

@@ -5,6 +5,7 @@ import (
 	"context"
 	"hash/maphash"
 	"os"
+	"sync"
 	"time"
 )
 
@@ -62,14 +63,28 @@ func (h *Host) inspectAt(ctx context.Context, name string, now revision) (Info, 
 	return info, err
 }
 
+// outdations counts the calls of outdateMemos for each guest.
+var outdations = struct {
+	sync.Mutex
+	count map[string]uint64
+}{count: map[string]uint64{}}
+
+// outdateMemos makes a guest's Memos read again, after a change that libvirt's files do not show. It spares the other
+// guests, which poll at the same moment and would occupy all of libvirtd's workers.
+func outdateMemos(guest string) {
+	outdations.Lock()
+	defer outdations.Unlock()
+	outdations.count[guest]++
+}
+
 // revision changes whenever a Memo has to read again.
 type revision struct {
-	known     bool
-	live      uint64 // a hash of the live definition
-	modified  int64  // see DefinitionModified
-	jobEvents uint64 // see Host.jobEvents
-	fallbacks uint64 // see xmlFallbacks
-	period    int64
+	known      bool
+	live       uint64 // a hash of the live definition
+	modified   int64  // see DefinitionModified
+	outdated   uint64 // see outdateMemos
+	reconnects uint64
+	period     int64
 }
 
 func (h *Host) revisionOf(guest string) revision {
@@ -85,8 +100,11 @@ func (h *Host) revisionWith(guest string, status []byte, modified time.Time) rev
 		return revision{}
 	}
 	shift := time.Duration(maphash.String(memoSeed, guest) % uint64(memoPeriod))
+	outdations.Lock()
+	outdated := outdations.count[guest]
+	outdations.Unlock()
 	return revision{
-		known: true, live: maphash.Bytes(memoSeed, live), modified: modified.UnixNano(), jobEvents: h.jobEvents.Load(),
-		fallbacks: xmlFallbacks.Load(), period: time.Now().Add(shift).Truncate(memoPeriod).Unix(),
+		known: true, live: maphash.Bytes(memoSeed, live), modified: modified.UnixNano(), outdated: outdated,
+		reconnects: h.reconnects.Load(), period: time.Now().Add(shift).Truncate(memoPeriod).Unix(),
 	}
 }

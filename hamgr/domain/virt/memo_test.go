@@ -1,6 +1,7 @@
 package virt
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -10,6 +11,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -50,11 +52,8 @@ func TestMemoReadsAgainOnlyAfterAChange(t *testing.T) {
 		"a detached disk": {func(g *polledGuest) {
 			g.status = `<domstatus state='running'><domain id='1'></domain></domstatus>`
 		}, 2},
-		"virsh edit": {func(g *polledGuest) { g.modified = time.Now() }, 2},
-		"a cancelled block job": {func(g *polledGuest) {
-			g.host.onDiskEvent(nil, nil, &libvirt.DomainQemuMonitorEvent{Event: "BLOCK_JOB_CANCELLED"})
-		}, 2},
-		"its QEMU has hung":     {func(*polledGuest) { xmlFallbacks.Add(1) }, 2},
+		"virsh edit":            {func(g *polledGuest) { g.modified = time.Now() }, 2},
+		"libvirt has restarted": {func(g *polledGuest) { g.host.reconnects.Add(1) }, 2},
 		"the guest has stopped": {func(g *polledGuest) { g.status = "" }, 3},
 		"libvirt is down":       {func(g *polledGuest) { g.host.down.Store(true) }, 3},
 	} {
@@ -74,6 +73,57 @@ func TestMemoReadsAgainOnlyAfterAChange(t *testing.T) {
 		})
 	}
 }
+
+// All guests poll at the same moment. If one guest outdated the others' results, their requests would occupy libvirtd
+// together, while a checkpoint waits for it.
+func TestChangesOutsideTheStatusFileOutdateOnlyTheirGuest(t *testing.T) {
+	conn, err := libvirt.NewConnect("test:///default")
+	must(t, err)
+	defer conn.Close()
+	const guest = "test"
+	d, err := conn.LookupDomainByName(guest)
+	must(t, err)
+	defer func() { must(t, d.Free()) }()
+	tuned, err := guestxml.Parse(tunedGuest)
+	must(t, err)
+	defer lapsedOverrides.Delete(guest)
+	defer InvalidateCachedXML(guest)
+
+	var h Host
+	for name, change := range map[string]func() error{
+		"a cancelled block job": func() error {
+			h.onDiskEvent(conn, d, &libvirt.DomainQemuMonitorEvent{Event: "BLOCK_JOB_CANCELLED"})
+			return nil
+		},
+		"a hung QEMU": func() error {
+			_, stored := storeOrRecallXML(xmlKey{name: guest}, 1, "<domain/>", nil)
+			_, recalled := storeOrRecallXML(xmlKey{name: guest}, 1, "", ErrUnresponsive)
+			return errors.Join(stored, recalled)
+		},
+		"a lapsed override": func() error {
+			notLegacy := func(context.Context, string, any, any) error { return nil }
+			return (&Info{Name: guest, XML: tunedGuest, Domain: tuned}).findLapsedOverrides(t.Context(), notLegacy)
+		},
+	} {
+		of := func(guest string) revision {
+			r := h.revisionWith(guest, []byte("<domain >"), time.Time{})
+			r.period = 0
+			return r
+		}
+		own, other := of(guest), of("other")
+		must(t, change())
+		if of(guest) == own {
+			t.Errorf("%s: the guest's results are kept", name)
+		}
+		if of("other") != other {
+			t.Errorf("%s: another guest's results are discarded", name)
+		}
+	}
+}
+
+const tunedGuest = `<domain><override xmlns="http://libvirt.org/schemas/domain/qemu/1.0"><device alias="ua-disk">
+	<frontend><property name="disable-legacy" type="string" value="off"/>
+	<property name="disable-modern" type="bool" value="true"/></frontend></device></override></domain>`
 
 func TestMemoKeepsNothingAfterAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -136,7 +186,7 @@ func TestReconnectingInvalidatesMemos(t *testing.T) {
 	events := h.Events(t.Context(), EventReconnected)
 	wait.Notify(h.disconnected)
 	check.Receive(t, events, "the connection is restored")
-	if h.jobEvents.Load() == 0 {
+	if h.reconnects.Load() == 0 {
 		t.Error("the events that may have been missed were not counted")
 	}
 }

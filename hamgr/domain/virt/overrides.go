@@ -40,6 +40,7 @@ func (i *Info) findLapsedOverrides(ctx context.Context, execute executeFunc) err
 	}
 	if len(found.aliases) > 0 {
 		lapsedOverrides.Store(i.Name, found)
+		outdateMemos(i.Name)
 	}
 	return i.omitLapsedOverrides()
 }

@@ -42,7 +42,7 @@ func (h *Host) reconnectLoop(ctx context.Context) {
 		if h.connectWithRetry(ctx) != nil {
 			return
 		}
-		h.jobEvents.Add(1)
+		h.reconnects.Add(1)
 		h.down.Store(false)
 		h.publish(Event{Kind: EventReconnected, Detail: "events may have been missed"})
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 	"sync"
-	"sync/atomic"
 
 	"libvirt.org/go/libvirt"
 )
@@ -14,9 +13,6 @@ var xmlCache = struct {
 	sync.Mutex
 	last map[xmlKey]cachedXML
 }{last: map[xmlKey]cachedXML{}}
-
-// xmlFallbacks counts the answers from xmlCache, which a Memo must not keep.
-var xmlFallbacks atomic.Uint64
 
 type xmlKey struct {
 	name  string
@@ -36,13 +32,16 @@ func domainXMLOrCached(d *libvirt.Domain, flags libvirt.DomainXMLFlags) (string,
 		return "", err
 	}
 	id, _ := d.GetID() // An inactive domain has no ID.
-	key := xmlKey{name, flags}
 	text, err := DomainXML(d, flags)
+	return storeOrRecallXML(xmlKey{name, flags}, id, text, err)
+}
 
+// storeOrRecallXML takes a result of DomainXML, and returns that of domainXMLOrCached.
+func storeOrRecallXML(key xmlKey, id uint, text string, err error) (string, error) {
 	xmlCache.Lock()
 	defer xmlCache.Unlock()
 	if last, ok := xmlCache.last[key]; ok && errors.Is(err, ErrUnresponsive) && last.domainID == id {
-		xmlFallbacks.Add(1)
+		outdateMemos(key.name) // This answer must not be kept.
 		return last.text, nil
 	}
 	if err != nil {
