@@ -57,6 +57,9 @@ func (e *Endpoint) ConnectAPI(ctx context.Context, peer string) (http.RoundTripp
 
 	if c := p.take(); c != nil && e.admitted(c.conn.ConnectionState()) && c.ping(ctx) {
 		return c, nil
+	} else if c != nil && ctx.Err() != nil { // The caller has left, which says nothing about the other connections.
+		c.http.Close()
+		return nil, fmt.Errorf("%s does not answer: %w", peer, ctx.Err())
 	} else if c != nil {
 		for ; c != nil; c = p.take() { // The older connections are no better.
 			c.http.Close()

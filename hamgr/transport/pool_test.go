@@ -198,3 +198,16 @@ func TestBurstOfRequestsSucceeds(t *testing.T) {
 		t.Errorf("got %v without a free slot, want that the peer does not answer", err)
 	}
 }
+
+func TestCallerWhoHasLeftKeepsTheOtherConnections(t *testing.T) {
+	p := newAPIPeer(t)
+	p.call("/", 3)
+	p.deadUpTo.Store(3) // The response is still on its way.
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	p.caller.SetAdmits(func(string, string) bool { cancel(); return true })
+	if _, err := p.caller.ConnectAPI(ctx, p.addr); err == nil {
+		t.Error("got a connection that has not responded")
+	}
+	p.want(3, 1, 2)
+}
