@@ -38,11 +38,15 @@ func (s *Server) limited(kind string, h handler) handler {
 	}
 }
 
-// limitingStarts limits the requests to start a guest that is off. They share their route with moves and failovers.
+// limitingStarts limits the requests to start a guest that is off on its own host, which hamgr start --all sends. They
+// share their route with moves and failovers. A request that names no host is exempt: if the guest started before the
+// client repeated it, it would move the guest to its backup host.
 func (s *Server) limitingStarts(h handler) handler {
 	limited := s.limited("starts", h)
 	return func(r *http.Request, in json.RawMessage) (any, error) {
-		if s.Cluster.State().Protections[r.PathValue("domain")].Phase == core.Off {
+		var q apiv1.FailoverRequest
+		off := s.Cluster.State().Protections[r.PathValue("domain")].Phase == core.Off
+		if off && json.Unmarshal(in, &q) == nil && q.To != "" {
 			return limited(r, in)
 		}
 		return h(r, in)

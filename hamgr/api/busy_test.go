@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -36,12 +37,13 @@ func TestExcessStartsAreBusyButFailoversAreNot(t *testing.T) {
 			time.Sleep(time.Minute)
 			return nil, nil
 		})
-		call := func(ctx context.Context, guest string) error {
+		send := func(ctx context.Context, guest, body string) error {
 			r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
 			r.SetPathValue("domain", guest)
-			_, err := h(r, nil)
+			_, err := h(r, json.RawMessage(body))
 			return err
 		}
+		call := func(ctx context.Context, guest string) error { return send(ctx, guest, `{"to": "h1"}`) }
 		for range maxBulkRequests {
 			go call(t.Context(), "off")
 		}
@@ -57,7 +59,14 @@ func TestExcessStartsAreBusyButFailoversAreNot(t *testing.T) {
 		if err := call(left, "off"); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v for a caller who has left", err)
 		}
+		var exempt sync.WaitGroup
+		exempt.Go(func() { // If the guest started before the client repeated this request, it would be moved.
+			if err := send(t.Context(), "off", `{}`); err != nil {
+				t.Errorf("got %v for a start without a host", err)
+			}
+		})
 		check.Must(t, call(t.Context(), "running"))
+		exempt.Wait()
 		check.Must(t, call(t.Context(), "off")) // The slots are free again.
 	})
 }
