@@ -458,7 +458,8 @@ func (o guestOutcome) describeError() string {
 func (r *powerAll) poll(ctx context.Context, limit time.Duration, step func(context.Context, siteView) (bool, error)) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for since, unhindered := time.Now(), time.Now(); ; {
+	var hindered time.Time // when the obstacle was first seen; the request that met it may have been queued for long
+	for since := time.Now(); ; {
 		v := r.look(ctx, since) // Other guests share the view, so this guest's limit must not interrupt it.
 		done, err := false, cmp.Or(ctx.Err(), v.err)
 		if err == nil {
@@ -467,8 +468,10 @@ func (r *powerAll) poll(ctx context.Context, limit time.Duration, step func(cont
 		since = time.Now()
 		switch _, passes := errors.AsType[obstacle](err); {
 		case err == nil && !done:
-			unhindered = since
-		case !passes || since.Sub(unhindered) >= obstacleGrace:
+			hindered = time.Time{}
+		case passes && hindered.IsZero():
+			hindered = since
+		case !passes || since.Sub(hindered) >= obstacleGrace:
 			return err
 		}
 		if wait.Sleep(limited, 2*command.PollInterval) != nil {

@@ -210,6 +210,15 @@ func TestStartAll(t *testing.T) {
 		}, "mail@0", dbFailed, "if it stays down, run hamgr start db"},
 		"failing": {func(s *fakeSite) { s.instead["db"] = func() error { s.db.Reason = "no bridge"; return nil } },
 			"db@0 mail@0", dbFailed, "db is off: no bridge"},
+		"started by the cluster while the leader was busy": {func(s *fakeSite) {
+			s.instead["mail"] = func() error {
+				s.mu.Unlock()
+				time.Sleep(2 * obstacleGrace)
+				s.mu.Lock()
+				s.mail.Phase = core.Solo
+				return apiv1.Failure(apiv1.CodeConflict, "", "mail is already running on h2")
+			}
+		}, usual, started, "mail: started"},
 		"hanging": {func(s *fakeSite) {
 			s.web.Phase, s.instead["db"] = core.Solo, func() error { s.db.Phase = core.Recovering; return nil }
 		}, "db@0 mail@0", "failed started already-running", "db did not start within 1m0s"},
