@@ -14,7 +14,7 @@ import (
 
 // The same backup timer may run on every host. This file decides which of them backs up a guest. The others wait until
 // that backup exists, and take over if it fails or its claim expires. The claims of one command expire together, so
-// renewing them takes one entry in the Raft log.
+// renewing them takes two entries in the Raft log.
 
 const (
 	// maxPathLength limits the path of a backup, in bytes.
@@ -23,6 +23,8 @@ const (
 	maxNewClaims = 64
 	// guestsPerPoll is the number of guests for which a host waits one further claimPoll between its requests.
 	guestsPerPoll = 1000
+	// maxQueuedClaim is how long a claim lasts while its host writes other backups. An idle host may then take over.
+	maxQueuedClaim = 6 * time.Hour
 )
 
 // claimant decides the claims of one request.
@@ -97,7 +99,7 @@ func (s *Server) claimBackups(r *http.Request, q apiv1.BackupShareRequest) (any,
 
 	again := min(claimRenewal, claimPoll*time.Duration(1+len(q.Guests)/guestsPerPoll))
 	st, turns, commits := s.Cluster.State(), map[string]apiv1.BackupTurn{}, 0
-	var lastHeld core.Protection // Its claim ends last, so it keeps the others alive.
+	var kept []string // the guests that the command has claimed earlier
 	for _, name := range q.Guests {
 		p := st.Protections[name]
 		q.LacksNewest = lacking[name]
@@ -105,7 +107,7 @@ func (s *Server) claimBackups(r *http.Request, q apiv1.BackupShareRequest) (any,
 		switch held := p.Backups.Claim; {
 		case !turn.Granted:
 		case !q.End && held.Running && held.Node == q.Node && held.Run.Equal(q.Run):
-			lastHeld = p
+			kept = append(kept, name)
 		case !q.End && commits == maxNewClaims:
 			again = time.Second
 			continue
@@ -119,8 +121,12 @@ func (s *Server) claimBackups(r *http.Request, q apiv1.BackupShareRequest) (any,
 		turns[name] = turn
 	}
 
-	if lastHeld.Domain != "" && time.Since(lastHeld.Backups.Claim.Renewed).Abs() >= claimRenewal {
-		if turns[lastHeld.Domain], err = c.claim(ctx, lastHeld.Domain, q.BackupClaimRequest); err != nil {
+	// The first guest is being backed up. The claim of the last one ends last, so it keeps the others alive.
+	for i, name := range kept {
+		if i > 0 && i < len(kept)-1 || time.Since(st.Protections[name].Backups.Claim.Renewed).Abs() < claimRenewal {
+			continue
+		}
+		if turns[name], err = c.claim(ctx, name, q.BackupClaimRequest); err != nil {
 			return nil, err
 		}
 	}
@@ -160,7 +166,8 @@ func (c *claimant) turn(p core.Protection, q apiv1.BackupClaimRequest) apiv1.Bac
 
 	last, now := p.Backups.Claim, time.Now()
 	q.LacksNewest = q.LacksNewest && c.live[last.Node].State == alive
-	if last.Running && now.Sub(last.Renewed).Abs() >= claimLifetime && c.renewing()[runOf(last)] {
+	age := now.Sub(last.Renewed).Abs()
+	if last.Running && age >= claimLifetime && age < maxQueuedClaim && c.renewing()[runOf(last)] {
 		last.Renewed = now
 	}
 	turn := backupTurn(last, q, replica, now)

@@ -75,7 +75,7 @@ func TestSimultaneousTimersClaimEachGuestOnce(t *testing.T) {
 	}
 }
 
-func TestOneRenewalKeepsAllClaimsOfACommand(t *testing.T) {
+func TestTwoRenewalsKeepAllClaimsOfACommand(t *testing.T) {
 	w := newAskedWorld(t, 18)
 	owner, other := shareOf("h2", 18), shareOf("h3", 18)
 	owner.WaitedS, other.WaitedS = 60, 60
@@ -83,7 +83,7 @@ func TestOneRenewalKeepsAllClaimsOfACommand(t *testing.T) {
 	w.wantShare(owner, map[string]int{"granted": 18}, 0)
 	for range 3 {
 		w.ageClaims(claimLifetime / 2)
-		w.wantShare(owner, map[string]int{"granted": 18}, 1)
+		w.wantShare(owner, map[string]int{"granted": 18}, 2)
 	}
 	w.wantShare(other, map[string]int{"wait": 18}, 0)
 	if turn, err := w.client("h3").ClaimBackup(t.Context(), "g0", other.BackupClaimRequest); err != nil || turn.Granted {
@@ -169,4 +169,30 @@ func TestLocalStatusAsksNoOtherNode(t *testing.T) {
 			t.Errorf("%s: got %+v and %v, want statistics from h1: %v", path, s.Protections, err, asks)
 		}
 	}
+}
+
+// The owner's storage is so slow that it would need days for its share.
+func TestGuestsThatStayQueuedGoToOtherHosts(t *testing.T) {
+	w := newAskedWorld(t, 5)
+	owner, other := shareOf("h2", 5), shareOf("h3", 5)
+	owner.WaitedS, other.WaitedS = 60, 60
+	w.wantShare(owner, map[string]int{"granted": 5}, 5)
+	w.ageClaims(6 * time.Hour)
+	_, err := w.client("h2").ClaimBackups(t.Context(), owner)
+	check.Must(t, err)
+	if w.wantShare(other, map[string]int{"granted": 3, "wait": 2}, 3).Turns["g0"].Granted {
+		t.Error("the guest that is being backed up was claimed again")
+	}
+}
+
+func TestClaimsOutliveAnUnprotectedGuest(t *testing.T) {
+	w := newAskedWorld(t, 3)
+	owner, other := shareOf("h2", 3), shareOf("h3", 2)
+	owner.WaitedS, other.WaitedS = 60, 60
+	w.wantShare(owner, map[string]int{"granted": 3}, 3)
+	w.ageClaims(claimLifetime)
+	_, err := w.client("h2").ClaimBackups(t.Context(), owner)
+	check.Must(t, err)
+	w.must(t, core.Command{Kind: core.Unprotect, Domain: "g2", Generation: 1})
+	w.wantShare(other, map[string]int{"wait": 2}, 0)
 }

@@ -262,3 +262,39 @@ func TestSkippedGuestWithOlderBackupsHereIsNamed(t *testing.T) {
 	h.status.Protections[1].Backups.Newest = core.BackupPlace{Node: "h3", Path: h.dir + "/web1-20990101T000000Z"}
 	h.want(0, "backup --all DIR --once-per 24h", "web1-20990101T000000Z on h3")
 }
+
+// The leader renews the first claim of a request, and gives guests that have been queued for too long to other hosts.
+func TestGuestThatIsWrittenComesFirst(t *testing.T) {
+	h := newShareHost(t, []string{"theirs", "stuck"}, func(_ int, guest string) (apiv1.BackupTurn, *apiv1.Error) {
+		return map[string]apiv1.BackupTurn{"theirs": turnWait, "stuck": turnGranted}[guest], nil
+	})
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	h.mux.HandleFunc("POST /v1/guests/stuck/snapshots", func(http.ResponseWriter, *http.Request) {
+		defer interrupt()
+		before := len(h.shares)
+		h.mu.Unlock()
+		check.Until(t, "a renewal", func() bool {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return len(h.shares) > before
+		})
+		h.mu.Lock()
+		if got := h.shares[before].Guests; got[0] != "stuck" {
+			t.Errorf("got a renewal for %v, want stuck first", got)
+		}
+	})
+	run(ctx, []string{"--url", h.url, "backup", "--all", h.dir, "--once-per", "24h"}, io.Discard, io.Discard)
+}
+
+func TestOldClaimIsCheckedBeforeItsBackup(t *testing.T) {
+	defer func(was time.Duration) { maxClaimHold = was }(maxClaimHold)
+	maxClaimHold = 0
+	h := newShareHost(t, []string{"a", "b"}, func(round int, _ string) (apiv1.BackupTurn, *apiv1.Error) {
+		if round == 1 {
+			return turnGranted, nil
+		}
+		return turnSkip, nil // Another host has taken over.
+	})
+	h.want(0, "backup --all DIR --once-per 24h", "a is backed up", "b is skipped")
+}

@@ -146,8 +146,13 @@ func (r *backupRun) work(finish func(backupOutcome)) {
 			return settled
 		})
 		if i := slices.IndexFunc(r.queue, func(g *queuedGuest) bool { return g.turn.Granted }); i >= 0 {
-			finish(r.write(r.queue[i]))
-			r.queue = slices.Delete(r.queue, i, i+1)
+			g := r.queue[i]
+			r.queue = slices.Insert(slices.Delete(r.queue, i, i+1), 0, g) // The leader renews the first claim.
+			finish(r.write(g))
+			r.queue = r.queue[1:]
+			if time.Since(r.claim.Run) > maxClaimHold/2 { // Other hosts may soon take over the queued guests.
+				r.due = time.Time{}
+			}
 		} else if len(r.queue) > 0 {
 			_ = wait.Sleep(ctx, time.Until(r.due)) // The loop checks ctx.
 		}
