@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -148,6 +149,47 @@ func TestTrialBootsShareTheirDirectory(t *testing.T) {
 			t.Errorf("got %v, want the result of the boot", err)
 		}
 	}
+}
+
+// Each primary checks its guests every minute. libvirt must stay free for failovers meanwhile.
+func TestRoutineTrialBootsTakeTurns(t *testing.T) {
+	defer func(was time.Duration) { trialBootWait = was }(trialBootWait)
+	trialBootWait = time.Millisecond
+	c, _ := staleSite(t)
+	try := func(guest int) error { // It serves the guest's slot, which has no goroutine.
+		name := strconv.Itoa(guest)
+		if c.slots[name] == nil {
+			r := &replica{host: c.Host, node: c.node, hello: wire.Hello{Domain: name, UUID: name, Boot: true}}
+			enlist(r).requests = make(chan func())
+		}
+		go func(s *slot) { (<-s.requests)() }(c.slots[name])
+		return c.Try(t.Context(), apiv1.GuestNeeds{Domain: name, Boot: true})
+	}
+	defer clear(c.slots)
+	refused := errors.New("refused")
+	c.TryBoot = func(context.Context, *virt.Host, standby.Spec) error { return refused }
+	if err := try(9); !errors.Is(err, refused) {
+		t.Fatalf("got %v, want the result of the boot", err)
+	}
+
+	boots := 0
+	c.TryBoot = func(context.Context, *virt.Host, standby.Spec) error {
+		if boots++; boots < 9 { // The next guest is checked meanwhile.
+			return try(boots)
+		}
+		return nil
+	}
+	if err := try(0); err != nil || boots != 2 {
+		t.Errorf("got %v and %d simultaneous boots, want 2", err, boots)
+	}
+
+	c.TryBoot = func(context.Context, *virt.Host, standby.Spec) error { return nil }
+	must(t, c.trialBoots.Acquire(t.Context(), maxTrialBoots))
+	if err := try(9); !errors.Is(err, refused) {
+		t.Errorf("got %v without a turn, want the previous result", err)
+	}
+	c.trialBoots.Release(maxTrialBoots)
+	must(t, try(9))
 }
 
 // Only an operator may accept the loss of writes. The older copy stays where an offer will find it.

@@ -77,6 +77,7 @@ type Host struct {
 
 	trying      *semaphore.Weighted // for the trial directory that all guests share
 	rehearsing  *semaphore.Weighted // for the domain name and the directories that all rehearsals share
+	trialBoots  *semaphore.Weighted // see repeatTrialBoot
 	doubting    sync.Mutex          // held during a verification that this host has requested
 	trialLoads  sync.Map            // the trialResult of each guest's last trial load, by UUID
 	trialDelays sync.Map            // see trialDelay
@@ -91,6 +92,7 @@ func New(n *node.Node, o Owner) *Host {
 		reserve: (*storage.Replica).Reserve, lender: storage.Lender{Free: node.FreeMemory},
 		history: failoverHistory{Record: durable.Record[[]apiv1.Failover](filepath.Join(n.DataDir, "failovers.json"))},
 		trying:  semaphore.NewWeighted(1), rehearsing: semaphore.NewWeighted(1),
+		trialBoots: semaphore.NewWeighted(maxTrialBoots),
 	}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h

@@ -64,6 +64,7 @@ type replica struct {
 
 	// Only the slot's goroutine uses these.
 	bootable time.Time // when a trial start last succeeded
+	bootErr  error     // the result of the last repeatTrialBoot
 	restored bool      // the guest runs from the disks
 }
 

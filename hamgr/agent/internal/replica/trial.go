@@ -30,7 +30,7 @@ func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 		case proven(r), r != nil && time.Since(r.bootable) < bootableFor:
 			return nil
 		case r != nil:
-			return r.tryBoot(ctx)
+			return r.repeatTrialBoot(ctx)
 		}
 		if err := h.trying.Acquire(ctx, 1); err != nil {
 			return err
@@ -91,6 +91,29 @@ func try(dir string, h wire.Hello, start func(standby.Spec) error) error {
 // bootableFor is how long a successful trial boot is cached. A failure is not cached, because an operator may fix its
 // cause at any time.
 const bootableFor = 110 * time.Second
+
+// maxTrialBoots limits the repeated trial boots that run at the same time. libvirtd has few workers, and a failover
+// needs them too.
+const maxTrialBoots = 2
+
+// trialBootWait is how long a further one waits, while it holds up other requests for its guest. Tests replace it.
+var trialBootWait = 3 * time.Second
+
+// repeatTrialBoot is tryBoot for a replica that has passed it before. If the trial does not get its turn, the previous
+// result stands until the next check.
+func (r *replica) repeatTrialBoot(ctx context.Context) error {
+	queued, cancel := context.WithTimeout(ctx, trialBootWait)
+	defer cancel()
+	if !r.host.trialBoots.TryAcquire(1) && r.host.trialBoots.Acquire(queued, 1) != nil {
+		return r.bootErr
+	}
+	defer r.host.trialBoots.Release(1)
+	err := r.tryBoot(ctx)
+	if ctx.Err() == nil {
+		r.bootErr = err
+	}
+	return err
+}
 
 // tryBoot test-starts the guest of a replica in restart mode, with the guest's current definition.
 func (r *replica) tryBoot(ctx context.Context) error {

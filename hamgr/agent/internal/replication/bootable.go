@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -18,7 +19,8 @@ const (
 // watchBootable marks the guest as degraded while the backup host could not boot it. That can change at any time,
 // because nothing is reserved for the guest there.
 func watchBootable(l *link, problem *cause) {
-	for wait.Sleep(l.ctx, bootCheckInterval) == nil {
+	// The sessions of a host's guests often begin together, but their checks should not.
+	for pause := bootCheckInterval + rand.N(bootCheckInterval); wait.Sleep(l.ctx, pause) == nil; pause = bootCheckInterval {
 		info, err := l.node.Libvirt.Inspect(l.ctx, l.info.Name)
 		if err != nil { // the guest has stopped, or libvirt is down
 			continue
