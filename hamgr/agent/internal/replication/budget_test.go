@@ -223,6 +223,20 @@ func TestProbeEndsThrottlingThatIsNotNeeded(t *testing.T) {
 	}
 }
 
+func TestOneBurstPausesAQuietGuestOnlyAFewTimes(t *testing.T) {
+	m, pauses := newBudgetModel(256<<20), 0
+	m.latency = 60 * time.Millisecond
+	m.epoch(time.Second, 3000e6, 40)
+	for range 50 {
+		if m.epoch(time.Second, 1e6, 40) {
+			pauses++
+		}
+	}
+	if pauses > quietCheckpoints {
+		t.Errorf("got %d pauses after the burst, want at most %d", pauses, quietCheckpoints)
+	}
+}
+
 func TestPausesAfterEachBurstAreNotReported(t *testing.T) {
 	m := newBudgetModel(256 << 20)
 	m.latency = 10 * time.Millisecond

@@ -48,6 +48,8 @@ const (
 	// After a checkpoint has exceeded the budget, the limit for epochs grows by epochGrowth at most, until it reaches
 	// gradualUpTo. One small checkpoint proves little, because the guest may have had no CPU time.
 	epochGrowth, gradualUpTo = 1.25, time.Second
+	// quietCheckpoints is how many checkpoints in a row must be far below the budget until it no longer pauses the guest.
+	quietCheckpoints = 3
 	// probeInterval is the time from the start of throttling, or from the end of a probe, to the next probe.
 	probeInterval = 5 * time.Second
 	// A probe aims at checkpoints that take probeAim of the budget or of throttleAbove, and ends at probeEnd.
@@ -59,6 +61,7 @@ type flowControl struct {
 	budget   int           // the size that checkpoints should stay below, in bytes; 0 if there is none
 	longest  time.Duration // the longest epoch that the budget allows; 0 if the guest is far below it
 	exceeded bool          // a checkpoint has exceeded the budget since the guest was last far below it
+	quiet    int           // how many checkpoints in a row have been far below the budget
 	took     time.Duration // the transfer time of the last checkpoint
 
 	probing bool      // the slice of this epoch belongs to a probe
@@ -100,6 +103,9 @@ func (f *flowControl) nearsBudget(bytes int) bool { return f.budget > 0 && bytes
 // outgrowsBudget reports whether the guest would run for longer than it can afford during a transfer. Its rate
 // alone does not show that, because a guest that rewrites the same pages stays within the budget however long it runs.
 func (f *flowControl) outgrowsBudget(bytes int, ran, transfer time.Duration) bool {
+	if f.quiet >= quietCheckpoints && !f.nearsBudget(bytes) {
+		return false
+	}
 	longest := f.affordable(bytes, ran)
 	return (f.exceeded || bytes > f.budget) && longest > 0 && transfer > longest
 }
@@ -176,6 +182,9 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	f.advanceProbe(now, bytes, transfer, held)
 	f.slice, f.longest, f.took = 0, f.affordable(bytes, ran), transfer
 	f.exceeded = f.longest > 0 && (f.exceeded || bytes > f.budget)
+	if f.quiet++; f.nearsBudget(bytes) {
+		f.quiet = 0
+	}
 	if held {
 		f.slice = f.nextSlice(bytes, ran, transfer)
 	}
