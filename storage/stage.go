@@ -41,60 +41,54 @@ type stage struct {
 	lender     *Lender // nil: loans have no limit
 	allowance  uint64  // the size that needs no loan
 	unreserved uint64  // the part of the guest's memory that Replica.Reserve has yet to allocate
-	promised   uint64  // this replica's part of lender.promised
 }
 
 // StageAllowance returns how much memory admission counts for the checkpoints of a guest, beside the guest's own.
 func StageAllowance(memory uint64) uint64 { return max(memory/stageShare, smallStage) }
 
-// Lender lends a host's free memory to its replicas, apart from what admission has counted for any of them.
+// Lender lends a host's free memory to its replicas, apart from the guests' memory that they have yet to allocate.
 type Lender struct {
 	// Free returns the host's free memory in bytes.
 	Free func() (uint64, error)
 
-	promised atomic.Uint64 // bytes that admission has counted, and that are not allocated yet
+	unreserved atomic.Uint64 // the sum of stage.unreserved
 }
 
 // BorrowFrom limits the memory in which checkpoints are staged, and must precede Reserve. A replica may use its
 // StageAllowance. It borrows the rest until the commit, but never more than the lender has left. Loans reduce the host's
 // free memory, so one replica gets at most half of it, and the next one half of the remainder.
 //
-// Other programs can still take that allowance, so a large stage does not get it if the host is about to run out of
-// memory.
+// Admission does not set the allowances aside, so a large stage does not get its own if the host is about to run out
+// of memory.
 func (r *Replica) BorrowFrom(l *Lender) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s, counted := &r.stage, uint64(0)
-	for i, b := range r.layout.Blocks {
+	s := &r.stage
+	for _, b := range r.layout.Blocks {
 		s.unreserved += b.Size
-		if !r.images[i].huge { // Admission counts nothing for huge pages.
-			counted += b.Size
-		}
 	}
-	s.lender, s.allowance = l, StageAllowance(counted)
-	s.updatePromise()
+	s.lender, s.allowance = l, StageAllowance(s.unreserved)
+	l.unreserved.Add(s.unreserved)
 }
 
 // reserved records that Reserve has allocated a part of the guest's memory.
 func (r *Replica) reserved(bytes uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stage.unreserved -= min(bytes, r.stage.unreserved)
-	r.stage.updatePromise()
+	r.stage.release(bytes)
 }
 
-// updatePromise tells the lender how much more memory the replica may allocate without a loan.
-func (s *stage) updatePromise() {
-	if s.lender != nil {
-		promised := s.unreserved + s.allowance - min(s.size, s.allowance)
-		s.lender.promised.Add(promised - s.promised) // This wraps around for a decrease.
-		s.promised = promised
+// release tells the lender that it need no longer set aside a part of the guest's memory.
+func (s *stage) release(bytes uint64) {
+	if bytes = min(bytes, s.unreserved); bytes > 0 {
+		s.unreserved -= bytes
+		s.lender.unreserved.Add(-bytes)
 	}
 }
 
 // close frees all chunks, and gives up the replica's claim to memory.
 func (s *stage) close() {
-	s.allowance, s.unreserved = 0, 0
+	s.release(s.unreserved)
 	s.keep(0)
 }
 
@@ -125,7 +119,7 @@ func (s *stage) fits(size uint64) bool {
 	}
 	need := uint64(hostReserve)
 	if size > s.allowance {
-		need = max(need, size-s.allowance) + s.lender.promised.Load()
+		need = max(need, size-s.allowance) + s.lender.unreserved.Load()
 	}
 	free, err := s.lender.Free()
 	return err != nil || need <= free
@@ -142,7 +136,6 @@ func (s *stage) grow(bytes int) error {
 		return fmt.Errorf("%w: %w", ErrTooLarge, err)
 	}
 	s.chunks, s.size = append(s.chunks, chunk), size
-	s.updatePromise()
 	return nil
 }
 
@@ -163,5 +156,4 @@ func (s *stage) keep(size uint64) {
 		_ = unix.Munmap(chunk[:cap(chunk)]) // It fails only for memory that Mmap has not returned.
 		s.chunks, s.size = slices.Delete(s.chunks, last, last+1), s.size-uint64(cap(chunk))
 	}
-	s.updatePromise()
 }

@@ -117,8 +117,8 @@ func TestCheckpointBorrowsAtMostHalfOfTheFreeMemory(t *testing.T) {
 	}
 }
 
-func TestLoanTakesNothingThatAdmissionHasCounted(t *testing.T) {
-	l := &Lender{Free: func() (uint64, error) { return hostReserve + smallStage + 8*mib, nil }}
+func TestLoanLeavesTheMemoryOfOtherGuests(t *testing.T) {
+	l := &Lender{Free: func() (uint64, error) { return hostReserve + 8*mib, nil }}
 	r := borrower(t, l)
 	wantLoan := func(when string, want error) {
 		t.Helper()
@@ -131,25 +131,16 @@ func TestLoanTakesNothingThatAdmissionHasCounted(t *testing.T) {
 	other.BorrowFrom(l)
 	wantLoan("before another replica has reserved its memory", ErrTooLarge)
 	check.Must(t, other.Reserve(t.Context()))
-	wantLoan("beside one allowance", nil)
-	third := borrower(t, l)
-	wantLoan("beside two allowances", ErrTooLarge)
+	wantLoan("beside an unused allowance", nil)
+	third := openInMemory(t, tmpfsFile(t, 1), 16*mib)
+	third.BorrowFrom(l)
+	wantLoan("beside a new replica", ErrTooLarge)
 	check.Must(t, third.Discard())
 	wantLoan("after a replica has gone", nil)
 
 	check.Must(t, errors.Join(r.Discard(), other.Discard()))
-	if got := l.promised.Load(); got != 0 {
-		t.Errorf("got %d promised bytes without replicas, want none", got)
-	}
-}
-
-func TestHugePagesHaveOnlyTheSmallestAllowance(t *testing.T) {
-	for huge, want := range map[bool]uint64{false: 64 * mib, true: smallStage} {
-		r := openInMemory(t, tmpfsFile(t, 1), 512*mib)
-		r.images[0].huge = huge
-		if r.BorrowFrom(&Lender{}); r.stage.allowance>>20 != want>>20 {
-			t.Errorf("huge pages: %t: got an allowance of %d bytes, want %d", huge, r.stage.allowance, want)
-		}
+	if got := l.unreserved.Load(); got != 0 {
+		t.Errorf("got %d unreserved bytes without replicas, want none", got)
 	}
 }
 

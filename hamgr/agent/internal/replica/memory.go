@@ -40,8 +40,7 @@ func (c *receiver) takeMemory(f wire.Frame) error {
 // diskShare is how many bytes of disk writes may wait for their commit regardless of the host's free memory.
 const diskShare = 16 << 20
 
-// stageDisk handles a frame of disk writes. Beyond diskShare, they borrow up to half of the free memory. Unlike
-// pages, they may use the allowances of other replicas, because an ordinary epoch has up to 64 MiB of them.
+// stageDisk handles a frame of disk writes. Beyond diskShare, they borrow up to half of the free memory.
 func (c *receiver) stageDisk(f wire.Frame) error {
 	if c.staging {
 		c.stagedDisk += uint64(len(f.Payload))
