@@ -14,8 +14,8 @@ type Error struct {
 	Message string `json:"message"`          // what failed, on what, and why
 	Advice  string `json:"advice,omitempty"` // what to do about it
 
-	// Detail distinguishes errors that share a code: not-protected, no-failover, unknown-route, invalid-config or
-	// busy. Other errors have none, and older nodes omit it.
+	// Detail distinguishes errors that share a code: not-protected, no-failover, unknown-route, invalid-config,
+	// busy or in-doubt. Other errors have none, and older nodes omit it.
 	Detail string `json:"detail,omitempty"`
 	// Subject is the guest or host that Message names. It is optional.
 	Subject string `json:"subject,omitempty"`
@@ -50,6 +50,7 @@ const (
 	DetailUnknownRoute  = "unknown-route"  // the node does not know the request
 	DetailInvalidConfig = "invalid-config" // the node has rejected its configuration file, and keeps its settings
 	DetailBusy          = "busy"           // the leader has too many such requests, and this one had no effect
+	DetailInDoubt       = "in-doubt"       // the replica has to be verified before a planned move
 )
 
 // WithDetail sets Detail, and returns e.

@@ -11,7 +11,7 @@ type VerifyRequest struct {
 	MiBPerSecond uint64 `json:"mib_per_s,omitempty"` // the rate limit; 0: verify_mib_per_s of the guest's host
 	Stop         bool   `json:"stop,omitempty"`      // stop the verification that is running
 
-	// Automatic refuses to start while the guest's host runs another automatic verification, or has them turned off.
+	// Automatic refuses to start while the guest's host runs another automatic verification.
 	Automatic bool `json:"automatic,omitempty"`
 }
 

@@ -244,20 +244,14 @@ func (j *Job) Event(e virt.Event) {
 	}
 }
 
-// approveMoves lets each move proceed once the replica's bridge ports forward, and the replica is flushed and has the
-// guest's last changes. Until then the order hides the request, so the guest keeps running. In restart mode those ports do not exist
-// yet, and the migration waits for them itself.
+// approveMoves lets each move proceed once it is prepared. Until then the order hides the request, so the guest keeps
+// running, and a verification of its replica continues.
 func (j *Job) approveMoves(ctx context.Context) {
 	for ctx.Err() == nil {
 		request, changed := j.orders.pendingMove()
 		pending, cancel := wait.WithEvents(ctx, changed)
 		if request != nil {
-			err := j.ports.Await(pending, *request)
-			if err == nil {
-				_, err = replication.FlushReplica(pending, j.node, j.stats, *request)
-			}
-			if err == nil {
-				j.changes.Flush(pending)
+			if err := j.prepareMove(pending, *request); err == nil {
 				j.orders.approveMove(request)
 			} else if pending.Err() == nil {
 				j.Tell(core.Command{Kind: core.MoveFailed, Domain: j.domain, Generation: request.Generation, Cause: err.Error()})
@@ -266,6 +260,22 @@ func (j *Job) approveMoves(ctx context.Context) {
 		<-pending.Done()
 		cancel()
 	}
+}
+
+// prepareMove returns once the replica's bridge ports forward, and the replica is flushed and has the guest's last
+// changes. In restart mode those ports do not exist yet, and the migration takes these steps itself.
+func (j *Job) prepareMove(ctx context.Context, request core.Protection) error {
+	if request.Mode == core.ModeRestart {
+		return replication.CheckDoubt(ctx, j.node, request)
+	}
+	if err := j.ports.Await(ctx, request); err != nil {
+		return err
+	}
+	if _, err := replication.FlushReplica(ctx, j.node, j.stats, request); err != nil {
+		return err
+	}
+	j.changes.Flush(ctx)
+	return nil
 }
 
 // noteDiskErrors records the I/O errors that the guest meets between sessions.

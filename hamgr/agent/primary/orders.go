@@ -68,7 +68,7 @@ func (r *orders) setOrder(known core.State, o *core.Protection) {
 		return
 	}
 	r.pending = nil
-	if o != nil && o.Moving && o.Primary == r.node.Name && o.Mode != core.ModeRestart && !r.hasApproved(*o) {
+	if o != nil && o.Moving && o.Primary == r.node.Name && !r.hasApproved(*o) {
 		r.pending, o = o, new(*o)
 		o.Moving = false
 	}

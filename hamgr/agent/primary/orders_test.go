@@ -1,6 +1,7 @@
 package primary
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -128,10 +129,56 @@ func TestWithdrawnMoveIsNotApproved(t *testing.T) {
 
 func TestMigrationStartsBeforeItsPortExists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		if j, _, _ := requestMove(t, core.ModeRestart, time.Hour); !j.Order().Moving {
+		j, _, _ := requestMove(t, core.ModeRestart, time.Hour)
+		if synctest.Wait(); !j.Order().Moving {
 			t.Error("the request is hidden in restart mode")
 		}
 	})
+}
+
+// A verification ends as soon as the order shows a move, so a drain that retries would never let it finish.
+func TestMoveStaysHiddenWhileTheReplicaIsInDoubt(t *testing.T) {
+	doubt := apiv1.Failure(apiv1.CodeConflict, "", "verify it first").WithDetail(apiv1.DetailInDoubt)
+	for name, c := range map[string]struct {
+		mode            core.Mode
+		err             error // nil: the flush stalls
+		urgent, refused bool
+	}{
+		"buffer mode":     {mode: core.Buffer, err: doubt, refused: true},
+		"restart mode":    {mode: core.ModeRestart, err: doubt, refused: true},
+		"an urgent move":  {mode: core.ModeRestart, err: doubt, urgent: true},
+		"another error":   {mode: core.ModeRestart, err: errors.New("its disk has failed")},
+		"a stalled flush": {mode: core.ModeRestart},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := core.Protection{
+					Order: core.Order{Domain: "g1", Mode: c.mode},
+					Owner: core.Owner{Primary: "h1", Backup: "h2", Generation: 3, Phase: core.Protected},
+				}
+				o.Disks = true
+				cluster := &fakeCluster{state: core.State{
+					Protections: map[string]core.Protection{"g1": o}, Nodes: map[string]core.Node{"h1": {Leaving: c.urgent}},
+				}}
+				j, backup := newJob(t, cluster, o), hosts.Local(blockedUntil{})
+				backup.FlushReplica = func(ctx context.Context, _ string, _ uint64) (int64, error) {
+					if c.err == nil {
+						<-ctx.Done()
+					}
+					return 0, cmp.Or(c.err, ctx.Err())
+				}
+				j.node.Host = func(core.Node) hosts.Host { return backup }
+				go j.approveMoves(t.Context())
+				o.Moving = true
+				j.Update(core.State{}, o)
+
+				simulate(2 * time.Second)
+				if j.Order().Moving == c.refused || slices.Contains(cluster.proposed, core.MoveFailed) != c.refused {
+					t.Errorf("got %+v and the commands %v, want a refusal: %t", j.Order(), cluster.proposed, c.refused)
+				}
+			})
+		})
+	}
 }
 
 func TestOwnerIsConfirmedOnlyByNewValidLease(t *testing.T) {

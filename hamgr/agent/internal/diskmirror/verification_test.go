@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -73,8 +72,6 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 				t.Errorf("want %s", what)
 			}
 		}
-		want(!starts(core.Protected, true), "none while they are turned off")
-		n.VerifyInterval = time.Hour
 		want(!starts(core.Solo, true), "none without a replica")
 		want(starts(core.Protected, true), "the first one to start")
 		want(!starts(core.Protected, true), "the second one to be refused")

@@ -80,11 +80,11 @@ func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
 	return v.start(q.MiBPerSecond << 20)
 }
 
-// startInTurn starts an automatic run, for one guest of the host at a time.
+// startInTurn starts an automatic run, for one guest of the host at a time. It ignores this host's verify_interval,
+// because a backup host that has requested the run refuses moves until it is complete.
 func (v *Verifier) startInTurn() (*verifyJob, error) {
-	if v.node.Rates().VerifyInterval <= 0 || !v.node.Verifying.TryLock() {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "",
-			"%s is verifying another guest, or its verify_interval is 0", v.node.Name)
+	if !v.node.Verifying.TryLock() {
+		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is verifying another guest", v.node.Name)
 	}
 	run, err := v.start(0)
 	if err != nil {

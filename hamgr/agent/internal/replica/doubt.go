@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -21,9 +20,6 @@ const (
 	doubtRequestTimeout = 20 * time.Second
 )
 
-var errInDoubt = errors.New("it has to be verified first, because another program has set the time of an image back; " +
-	"that verification starts by itself")
-
 // noteDoubt lets others learn of a doubt without the lock of the disks, which may stall.
 func (r *replica) noteDoubt() { r.doubted.Store(r.disks.Doubt() != nil) }
 
@@ -33,7 +29,8 @@ func (r *replica) checkDoubt() error {
 		return nil
 	}
 	wait.Notify(r.moveWaits)
-	return errInDoubt
+	return apiv1.Failure(apiv1.CodeConflict, "", "its replica on %s has to be verified first, because another program has "+
+		"set the time of an image back; that verification starts by itself", r.node.Name).WithDetail(apiv1.DetailInDoubt)
 }
 
 // withDoubt adds a warning to the description of a takeover that could not wait for the verification.

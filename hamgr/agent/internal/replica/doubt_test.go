@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // doubted is a replica whose primary takes a minute to verify it, unless a test changes the answer.
@@ -112,7 +113,7 @@ func TestDoubtIsVerifiedOnceAndNeverLost(t *testing.T) {
 }
 
 func TestMoveWaitsForTheVerificationOfADoubt(t *testing.T) {
-	for interval, want := range map[time.Duration]error{time.Hour: errInDoubt, 0: nil} {
+	for interval, want := range map[time.Duration]string{time.Hour: apiv1.DetailInDoubt, 0: ""} {
 		synctest.Test(t, func(t *testing.T) {
 			config := node.Config{
 				Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), VerifyInterval: interval,
@@ -126,8 +127,13 @@ func TestMoveWaitsForTheVerificationOfADoubt(t *testing.T) {
 			defer d.disconnect()
 
 			d.setTimeBack()
-			if _, err := h.FlushReplica(t.Context(), "g1", 1); !errors.Is(err, want) {
-				t.Errorf("got %v with the interval %v, want %v", err, interval, want)
+			if _, err := h.FlushReplica(t.Context(), "g1", 1); apiv1.DetailOf(err) != want || (err == nil) != (want == "") {
+				t.Errorf("got %v with the interval %v, want %q", err, interval, want)
+			}
+			if _, next := d.flushes.last(); want != "" {
+				if _, err := h.FlushReplica(t.Context(), "g1", 1); err == nil || wait.IsClosed(next) {
+					t.Errorf("got %v for a known doubt, want a refusal that does not wait for a flush", err)
+				}
 			}
 			if got := d.withDoubt("booted"); !strings.HasPrefix(got, "booted; check its file systems") {
 				t.Errorf("got %q, want a warning for a takeover that does not wait", got)

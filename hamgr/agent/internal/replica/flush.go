@@ -61,6 +61,9 @@ func (h *Host) FlushReplica(ctx context.Context, name string, generation uint64)
 		return 0, nil
 	}
 
+	if err := r.checkDoubt(); err != nil {
+		return 0, err
+	}
 	ctx, cancel := until(ctx, r.stream)
 	defer cancel()
 	_, ended := r.flushes.last()
