@@ -25,6 +25,7 @@ type image struct {
 	backing *os.File // file owns it
 	written bits     // pages
 	changed bits     // the pages written since Replica.TrackOtherPages; nil before
+	huge    bool     // the file consists of huge pages
 }
 
 // openImage opens the file of a block that QEMU shares.
@@ -64,7 +65,7 @@ func imageIn(f *os.File, size uint64) (_ *image, err error) {
 		return nil, err
 	}
 	huge := uint32(fs.Type) == unix.HUGETLBFS_MAGIC
-	i := &image{file: vectored{f}, backing: f, written: makeBits(size / wire.PageSize)}
+	i := &image{file: vectored{f}, backing: f, written: makeBits(size / wire.PageSize), huge: huge}
 	if huge || uint64(st.Blocks)*512 >= size {
 		i.written.setFirst(size / wire.PageSize)
 	} else {

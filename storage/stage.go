@@ -63,11 +63,14 @@ type Lender struct {
 func (r *Replica) BorrowFrom(l *Lender) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s := &r.stage
-	for _, b := range r.layout.Blocks {
+	s, counted := &r.stage, uint64(0)
+	for i, b := range r.layout.Blocks {
 		s.unreserved += b.Size
+		if !r.images[i].huge { // Admission counts nothing for huge pages, so such a guest borrows instead.
+			counted += b.Size
+		}
 	}
-	s.lender, s.allowance = l, StageAllowance(s.unreserved)
+	s.lender, s.allowance = l, StageAllowance(counted)
 	l.unreserved.Add(s.unreserved)
 }
 

@@ -144,6 +144,16 @@ func TestLoanLeavesTheMemoryOfOtherGuests(t *testing.T) {
 	}
 }
 
+func TestHugePagesHaveOnlyTheSmallestAllowance(t *testing.T) {
+	for huge, want := range map[bool]uint64{false: 64 * mib, true: smallStage} {
+		r := openInMemory(t, tmpfsFile(t, 1), 512*mib)
+		r.images[0].huge = huge
+		if r.BorrowFrom(&Lender{}); r.stage.allowance>>20 != want>>20 {
+			t.Errorf("huge pages: %t: got an allowance of %d bytes, want %d", huge, r.stage.allowance, want)
+		}
+	}
+}
+
 func TestFrameLargerThanAChunkIsStaged(t *testing.T) {
 	r := openInMemory(t, tmpfsFile(t, 1), 64*mib)
 	check.Must(t, commitData(r, 2*mib, 15, 1))
