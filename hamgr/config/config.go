@@ -94,7 +94,8 @@ type Config struct {
 	// work since its last checkpoint.
 	QuietEpoch time.Duration `yaml:"quiet_epoch"`
 
-	// The time between automatic verifications of each replica's disks. 0s turns them off.
+	// The time between automatic verifications of each replica's disks. 0s turns them off. If another program has set
+	// the time of a replica's image back, the backup host's setting decides whether that replica is verified.
 	VerifyInterval time.Duration `yaml:"verify_interval"`
 	// The rate at which a verification reads a guest's disks and its replica, in MiB per second.
 	VerifyMiB uint64 `yaml:"verify_mib_per_s"`
