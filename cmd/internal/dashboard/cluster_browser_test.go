@@ -505,7 +505,7 @@ func (c *cluster) moveOrder(r *http.Request) (any, error) {
 	c.consent = q.Consent
 	cmd := core.Command{Kind: core.Move, Domain: p.Domain, Generation: p.Generation, Cause: "asked by alice"}
 	switch {
-	case q.LoseNewer, p.Phase == core.Off && c.dead[p.Primary]:
+	case q.LoseNewer, p.Spare.NotBooted != "", p.Phase == core.Off && c.dead[p.Primary]:
 		cmd.Kind, cmd.Backup = core.BootSpare, p.Spare.Node
 	case p.Phase == core.Off:
 		cmd = c.state.StartCommand(p, "")

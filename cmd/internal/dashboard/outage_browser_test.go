@@ -66,6 +66,9 @@ const (
 	// cutNames counts the visible names that are truncated.
 	cutNames = `[...document.querySelectorAll('.rows .name, .hostname a, .begin')]
 		.filter((e) => e.checkVisibility() && e.scrollWidth > e.clientWidth).length`
+	// cutNamesOfDownGuests is the same for the guests that are down.
+	cutNamesOfDownGuests = `[...document.querySelectorAll('.guest.bad :is(.name, .begin)')]
+		.filter((e) => e.scrollWidth > e.clientWidth).length`
 	// firstGuestIsDown also requires that guest to be in sight.
 	firstGuestIsDown = `((g) => g?.matches('.bad') && g.getBoundingClientRect().bottom < innerHeight)(
 		document.querySelector('.rows .guest'))`
@@ -88,6 +91,9 @@ func seesOutageOnPhone(t *testing.T, open opener) {
 	x := open(twoOfFiveDown(), phone, "")
 	x.untilText("h1", "20 guests are down.")
 	x.until("the first guest is down", firstGuestIsDown)
+	if n := ask[int](x, cutNamesOfDownGuests); n > 0 {
+		t.Errorf("%d names of guests that are down are truncated", n)
+	}
 	x.click(".hosts summary")
 	x.click(".verdict summary")
 	if wide := ask[string](x, fmt.Sprintf(tooWide, phone.width)); wide != "" {
@@ -116,6 +122,23 @@ func seesDownGuestsFirst(_ *testing.T, open opener) {
 	x.untilText("aside .events", "and 1 more: guest is lost")
 }
 
+func seesEveryAlarm(_ *testing.T, open opener) {
+	guests, c := []string{"web1", "web2", "db1", "cache"}, small()
+	for _, name := range guests {
+		c.change(name, lose)
+	}
+	x := open(c, desk, "#events")
+	for _, name := range guests {
+		x.untilText(".events li", name+": guest is lost")
+	}
+}
+
+func seesGuestsOfASilentHost(_ *testing.T, open opener) {
+	c := small()
+	c.dead["h1"] = true
+	open(c, desk, "").untilText("h1", "2 guests may be down.")
+}
+
 func drainsABusyHost(t *testing.T, open opener) {
 	x := open(busyHosts(), phone, "#host/h1")
 	x.click("#drain")
@@ -132,9 +155,13 @@ func startsGuests(t *testing.T, open opener) {
 	}
 	hostDown := small().change("web1", off)
 	hostDown.dead["h1"] = true
+	notBooted := small().change("web1", lose).change("web1", func(p *core.Protection) {
+		p.Spare = core.Spare{Node: "h2", NotBooted: "a bridge is missing"}
+	})
 	for c, want := range map[*cluster][2]string{
 		small().change("web1", off):  {"web1 will boot on h1 from its most recent disks.", "h1"},
 		small().change("web1", lose): {"web1 will boot on h1 from its most recent disks.", "h1"},
+		notBooted:                    {"web1 will boot on h2 from its most recent disks.", "h2"},
 		hostDown:                     {"so web1 will boot on h2. Make sure that it is not running on h1.", "h2"},
 	} {
 		x := open(c, desk, "#guest/web1")
@@ -171,6 +198,33 @@ func startsFromAStaleCopy(t *testing.T, open opener) {
 	x.untilText("dialog .progress", "web1 is running on h2")
 	if given := c.orders(); given != "POST /v1/protections/web1/failover, lose newer writes" {
 		t.Errorf("got the requests %q, want one start from the stale copy", given)
+	}
+}
+
+func acceptsTheLossAgain(t *testing.T, open opener) {
+	c := withStaleCopy()
+	x := open(c, desk, "#guest/web1")
+	x.click("#start")
+	x.click("#lose-writes")
+	c.do(func() { delete(c.dead, "h1") })
+	x.click("#do")
+	x.untilText("dialog .will", "web1 will boot on h1 from its most recent disks.")
+	x.click("#do")
+	x.untilText("dialog .progress", "web1 is running on")
+	if given := c.orders(); given != "POST /v1/protections/web1/failover" {
+		t.Errorf("got the requests %q, want a start from the disks of the host that is back", given)
+	}
+}
+
+func reopensADialog(t *testing.T, open opener) {
+	x := open(withStaleCopy(), desk, "#guest/web1")
+	x.click("#start")
+	x.click("#lose-writes")
+	x.click("#close")
+	x.click("#start")
+	x.until("the dialog is open", `document.querySelector('dialog[open]') !== null`)
+	if ask[bool](x, `document.getElementById('lose-writes').checked`) {
+		t.Error("the loss of writes is still accepted")
 	}
 }
 

@@ -85,6 +85,10 @@ func TestPage(t *testing.T) {
 		"a long plan fits its dialog":    drainsABusyHost,
 		"start a guest":                  startsGuests,
 		"start from a stale copy":        startsFromAStaleCopy,
+		"the host returns in time":       acceptsTheLossAgain,
+		"a new dialog forgets the old":   reopensADialog,
+		"every alarm is listed":          seesEveryAlarm,
+		"guests of a silent host":        seesGuestsOfASilentHost,
 		"the slowest guests have names":  seesSlowestGuests,
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,7 @@ export async function ask(plan, run, more) {
   await look();
   if (known.lost) o.steps = [refusal(known.lost.error)];
   o.shown = known.status ? plan() : {title: 'Cluster unreachable', what: []};
+  dialog.replaceChildren(); // A reused checkbox would stay ticked.
   draw(o);
   dialog.onclose = () => {
     o.closed = !dialog.open;

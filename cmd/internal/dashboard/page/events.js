@@ -218,12 +218,14 @@ function alarmItem(list) {
   );
 }
 
-export function alarmList(all, most = 200) {
+// alarmList lists the alarms. A brief list, which has at most that many entries, groups the alarms of one type.
+export function alarmList(all, brief) {
+  const most = brief || 200;
   if (!all) return h('p', {class: 'none'}, all === undefined ? 'Loading…' : 'Alarms are not available.');
   if (all.length === 0) return h('p', {class: 'none'}, 'No active alarms.');
   const groups = similar(
     all.toSorted((a, b) => worst.indexOf(a.severity) - worst.indexOf(b.severity) || (a.since < b.since ? 1 : -1)),
-    (a) => a.type,
+    (a) => (brief ? a.type : a.id),
   );
   return [
     h('ul', {class: 'events'}, groups.slice(0, most).map(alarmItem)),

@@ -169,7 +169,8 @@ function staleCopy(p, hostDown) {
 // whereItStarts says what a start without the loss of writes would do.
 function whereItStarts(p, hostDown) {
   if (p.wait?.code === 'dependency') return say`${p.domain} will start without waiting for ${p.wait.for}.`;
-  if (!hostDown) return say`${p.domain} will boot on ${p.primary} from its most recent disks.`;
+  const host = p.phase === 'lost' && p.spare?.not_booted ? p.spare.node : p.primary;
+  if (!hostDown) return say`${p.domain} will boot on ${host} from its most recent disks.`;
   if (p.spare?.complete || p.spare?.not_booted)
     return say`${p.primary} is unreachable, so ${p.domain} will boot on ${p.spare.node}. Make sure that it is not running on ${p.primary}.`;
   return null;
@@ -178,7 +179,7 @@ function whereItStarts(p, hostDown) {
 // startGuest starts a guest that is off, lost or waiting for another one. It has the warnings of hamgr start.
 export function startGuest(name) {
   let loseWrites = false;
-  let offered = false;
+  let shown = ''; // the stamp of the plan that loseWrites belongs to
   const plan = () => {
     const p = find(name);
     const title = say`Start ${name}`;
@@ -187,8 +188,8 @@ export function startGuest(name) {
     const [where, stale] = [whereItStarts(p, hostDown), staleCopy(p, hostDown)];
     const stamp = [stampOf(p), hostDown, JSON.stringify(p.spare)].join();
     const stuck = say`The newest disks of ${name} are on ${p.primary}, which is unreachable. Bring that host back to start it without data loss.`;
+    if (stamp !== shown) [shown, loseWrites] = [stamp, false]; // The host with the newest disks may be back.
     if (!where && !stale) return {title, what: [], stamp, no: stuck};
-    offered = Boolean(stale);
     const box = h('input', {
       type: 'checkbox',
       id: 'lose-writes',
@@ -199,7 +200,7 @@ export function startGuest(name) {
     return {title, stamp, verb: 'Start guest', what: [where || stuck], fields: stale && h('label', null, box, stale)};
   };
   ask(plan, async (tell, closed) => {
-    const began = await order('POST', guestPath(name) + '/failover', {lose_newer_writes: offered && loseWrites});
+    const began = await order('POST', guestPath(name) + '/failover', {lose_newer_writes: loseWrites});
     tell('busy', say`Starting ${name}…`);
     await each(guestPath(name), closed, (p) => {
       if (p.phase === 'recovering' || new Date(p.since) < new Date(began.since)) return false; // This host may lag behind.

@@ -112,9 +112,11 @@ function well(status, guests) {
 }
 
 // outage counts the guests that are down. Without a leader, the responding host may be the one that is cut off.
+// Until a host is declared dead, only the link to it may have failed.
 function outage(known) {
   const down = guestsOf(known).filter((g) => g.state.down);
-  const verb = !known.status.leader || known.status.stale ? 'may be' : down.length === 1 ? 'is' : 'are';
+  const unsure = !known.status.leader || known.status.stale || down.every((g) => g.state.word === 'host down');
+  const verb = unsure ? 'may be' : down.length === 1 ? 'is' : 'are';
   return down.length > 0 && {
     text: h('span', {class: 'outage'}, `${many(down.length, 'guest')} ${verb} down. `),
     bad: down.some((g) => g.state.tone === 'bad'),
