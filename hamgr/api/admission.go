@@ -41,6 +41,9 @@ func (s *Server) admit(ctx context.Context, st core.State, q apiv1.ProtectReques
 	if err != nil {
 		return nil, err
 	}
+	if err := st.CheckGrowth(core.Command{Kind: core.Protect, Domain: q.Domain}); err != nil { // before any host is asked
+		return nil, err
+	}
 	a := &admission{Server: s, st: st, q: q, p: p}
 	if a.p.Primary, a.info, err = s.findToProtect(ctx, st, q.Domain); err != nil {
 		return nil, err

@@ -232,3 +232,17 @@ func TestOnlyADifferenceInSetupGetsTheAdviceToCopyIt(t *testing.T) {
 		t.Errorf("got the findings %+v, want %+v", a.onBackup, want)
 	}
 }
+
+// No host has the guest, so a request that reached the hosts would fail with another error.
+func TestGuestBeyondTheLimitIsRefusedFirst(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	full := w.agreed
+	full.Protections = map[string]core.Protection{}
+	for i := range core.MaxGuests {
+		full.Protections[fmt.Sprint("g", i)] = core.Protection{}
+	}
+	_, err := w.nodes["h1"].server.admit(t.Context(), full, apiv1.ProtectRequest{Domain: "web1"})
+	if !core.Refused(err) || !strings.Contains(err.Error(), "limited to 16384 guests") {
+		t.Errorf("got %v, want a refusal that names the limit", err)
+	}
+}

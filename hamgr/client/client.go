@@ -15,14 +15,19 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
 
 const (
 	dialTimeout = time.Second
-	// maxResponse limits the memory that one response can use.
-	maxResponse = 16 << 20
+	// maxResponse limits the memory that one response can use. The status takes about 2 KiB for each guest.
+	maxResponse = core.MaxGuests * (4 << 10)
+	// maxStateResponse replaces it for the whole cluster state, and equals saved.SizeLimit.
+	maxStateResponse = 256 << 20
+	// maxPreallocated is the most memory that the length in a header can claim before the data arrives.
+	maxPreallocated = 16 << 20
 	// defaultPort is the default of the setting "port" in hamgr.yaml.
 	defaultPort = "7400"
 )
@@ -172,7 +177,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	}
 	defer resp.Body.Close()
 
-	data, err := readBody(resp)
+	data, err := readBody(resp, responseLimit(path))
 	if err != nil {
 		return 0, transportError(ctx, method, err)
 	}
@@ -200,14 +205,21 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	return index, nil
 }
 
-// readBody reads the whole response, or fails if it is larger than maxResponse.
-func readBody(resp *http.Response) ([]byte, error) {
+func responseLimit(path string) int {
+	if strings.HasPrefix(path, "/v1/state") || strings.HasPrefix(path, "/v1/log-state") {
+		return maxStateResponse
+	}
+	return maxResponse
+}
+
+// readBody reads the whole response, or fails if it has more than limit bytes.
+func readBody(resp *http.Response, limit int) ([]byte, error) {
 	// Backups read blocks of several MiB, so allocate the buffer once. ReadFrom needs MinRead spare bytes to see EOF.
-	expected := min(max(resp.ContentLength, 0), maxResponse)
+	expected := min(max(resp.ContentLength, 0), maxPreallocated)
 	body := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))
-	_, err := body.ReadFrom(io.LimitReader(resp.Body, maxResponse+1))
-	if body.Len() > maxResponse {
-		return nil, apiv1.Failure(apiv1.CodeFailed, "", "the response is larger than %d MiB", maxResponse>>20)
+	_, err := body.ReadFrom(io.LimitReader(resp.Body, int64(limit)+1))
+	if body.Len() > limit {
+		return nil, apiv1.Failure(apiv1.CodeFailed, "", "the response is larger than %d MiB", limit>>20)
 	}
 	return body.Bytes(), err
 }

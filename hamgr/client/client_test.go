@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/saved"
 )
 
 func TestAResponseIsNeverTruncated(t *testing.T) {
@@ -21,6 +22,16 @@ func TestAResponseIsNeverTruncated(t *testing.T) {
 		data, err := Get[apiv1.Octets](t.Context(), NewClient(server.URL, nil), "/v1/snapshots/1")
 		if got := codeOf(err); got != want || err == nil && len(data) != size {
 			t.Errorf("%d bytes: got %d bytes and the error %v, want the code %q", size, len(data), err, want)
+		}
+	}
+}
+
+func TestEverySavedStateFitsIntoAResponse(t *testing.T) {
+	for path, want := range map[string]int{
+		"/v1/state": saved.SizeLimit, "/v1/log-state?after=7": saved.SizeLimit, "/v1/status": maxResponse,
+	} {
+		if got := responseLimit(path); got != want {
+			t.Errorf("%s: got a limit of %d bytes, want %d", path, got, want)
 		}
 	}
 }
