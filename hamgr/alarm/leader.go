@@ -49,7 +49,8 @@ type leader struct {
 func newLeader(s core.State, senders []*sender, alive func(string) bool, log *slog.Logger) *leader {
 	m, found := readMemo(s)
 	if !found {
-		for _, e := range s.Events {
+		events, _ := s.EventsAfter(0)
+		for _, e := range events {
 			if time.Since(e.Time) > maxEventAge {
 				m.Index = e.Index
 			}

@@ -279,3 +279,16 @@ func TestShow(t *testing.T) {
 		t.Errorf("got %+v, want one working receiver and one refused connection", got)
 	}
 }
+
+func TestFirstLeaderOfALargeClusterSendsNoOldEvents(t *testing.T) {
+	now := time.Now()
+	s := core.State{Index: 257, Earlier: [][]core.Event{{
+		{Index: 1, Time: now.Add(-time.Hour), Kind: core.FailOver, Domain: "web1", Node: "h1", HostDown: true},
+	}}}
+	for index := uint64(2); index <= s.Index; index++ {
+		s.Events = append(s.Events, core.Event{Index: index, Time: now.Add(time.Hour), Kind: core.Protect})
+	}
+	if l := newLeader(s, nil, func(string) bool { return false }, slog.New(slog.DiscardHandler)); l.memoIndex != 1 {
+		t.Errorf("got the events after index %d, want only those after the old failover", l.memoIndex)
+	}
+}
