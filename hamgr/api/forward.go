@@ -175,7 +175,7 @@ func (s *Server) asManagersSee(r *http.Request, own func() (any, error)) (any, e
 // forward sends the request to the leader and waits until its effect is seen here too, so
 // that who asks this node next is not told of the past.
 func (s *Server) forward(r *http.Request, in json.RawMessage, name, addr string, patient bool) (out json.RawMessage, err error) {
-	ctx, cancel := context.WithTimeout(r.Context(), forwardTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), forwardLimit(r.URL.Path))
 	defer cancel()
 	ctx, deposed := context.WithCancelCause(ctx)
 	defer deposed(nil)
@@ -190,6 +190,14 @@ func (s *Server) forward(r *http.Request, in json.RawMessage, name, addr string,
 		s.catchUp(r.Context(), index, catchUpTimeout)
 	}
 	return out, err
+}
+
+// forwardLimit returns how long the leader may take. Saving or restoring a state takes longer the larger the state is.
+func forwardLimit(path string) time.Duration {
+	if strings.HasPrefix(path, "/v1/state") {
+		return requestTimeout
+	}
+	return forwardTimeout
 }
 
 // user is who asks, and on which node.

@@ -16,7 +16,7 @@ const (
 	maxHeaderBytes = 16 << 10
 	headerTimeout  = 5 * time.Second
 	idleTimeout    = 10 * time.Second
-	// requestTimeout is far longer than hamgr's client waits. It ends the requests of callers that stop reading.
+	// requestTimeout is the longest that hamgr's client waits. It ends the requests of callers that stop reading.
 	requestTimeout = 2 * time.Minute
 
 	// maxUserConnections applies to each local or remote user. It leaves room beside maxWaiting waiting requests.

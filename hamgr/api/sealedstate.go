@@ -21,7 +21,12 @@ func (s *Server) unsealingState(save handler) handler {
 		if err != nil {
 			return nil, err
 		}
-		data, err := rewriteDefinitions(out.(json.RawMessage), s.identity().Unseal)
+		data := out.(json.RawMessage)
+		file, err := saved.Decode(data)
+		if err != nil {
+			return data, nil // a newer leader's file, for example; whoever uses it reports that
+		}
+		data, err = rewriteDefinitions(data, file, s.identity().Unseal)
 		if errors.Is(err, identity.ErrNoHostKey) {
 			return out, nil // a witness; a host of this cluster can still restore the file
 		}
@@ -36,12 +41,12 @@ func (s *Server) sealingState(restore handler) handler {
 		if err := decode(in, &q); err != nil {
 			return nil, err
 		}
-		if _, err := s.savedState(q.File); err != nil {
+		file, err := s.savedState(q.File)
+		if err != nil {
 			return nil, err
 		}
 
-		var err error
-		q.File, err = rewriteDefinitions(q.File, func(guest, text string) (string, error) {
+		q.File, err = rewriteDefinitions(q.File, file, func(guest, text string) (string, error) {
 			plain, err := s.identity().Unseal(guest, text)
 			if errors.Is(err, identity.ErrNoHostKey) {
 				return text, nil
@@ -64,12 +69,11 @@ func (s *Server) sealingState(restore handler) handler {
 	}
 }
 
-// rewriteDefinitions applies change to each definition in a saved state. If none changes, it returns data itself.
-func rewriteDefinitions(data []byte, change func(guest, text string) (string, error)) (json.RawMessage, error) {
-	file, err := saved.Decode(data)
-	if err != nil {
-		return data, nil // a newer leader's file, for example; whoever uses it reports that
-	}
+// rewriteDefinitions applies change to each definition in a saved state, which was decoded from data. If none changes,
+// it returns data itself.
+func rewriteDefinitions(
+	data []byte, file saved.State, change func(guest, text string) (string, error),
+) (_ json.RawMessage, err error) {
 	changed := maps.Clone(file.State.Definitions)
 	for guest, text := range changed {
 		if changed[guest], err = change(guest, text); err != nil {

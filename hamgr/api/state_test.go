@@ -70,6 +70,17 @@ func TestSavedStateIsRestored(t *testing.T) {
 	wantError(t, err, apiv1.CodeConflict, 4, "this cluster already protects web1", "hamgr protect for any guests that are missing")
 }
 
+// Decoding the largest state takes most of forwardTimeout, and the leader then still has to ask the hosts.
+func TestFollowerWaitsLongerForTheWholeState(t *testing.T) {
+	for path, want := range map[string]time.Duration{
+		"/v1/state": requestTimeout, "/v1/state/restore": requestTimeout, "/v1/protections": forwardTimeout,
+	} {
+		if got := forwardLimit(path); got != want {
+			t.Errorf("%s: got %v, want %v", path, got, want)
+		}
+	}
+}
+
 // TestRestoreLeavesWhatIsNotCertain, and says why.
 func TestRestoreLeavesWhatIsNotCertain(t *testing.T) {
 	w := newWorld(t, "h2", "h1", "h2", "h3")

@@ -26,6 +26,8 @@ const (
 	maxResponse = core.MaxGuests * (4 << 10)
 	// maxStateResponse replaces it for the whole cluster state, and equals saved.SizeLimit.
 	maxStateResponse = 256 << 20
+	// stateTimeout is how long a server allows any request to take. Each node decodes a state several times.
+	stateTimeout = 2 * time.Minute
 	// maxPreallocated is the most memory that the length in a header can claim before the data arrives.
 	maxPreallocated = 16 << 20
 	// defaultPort is the default of the setting "port" in hamgr.yaml.
@@ -166,6 +168,8 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 
 	if req.URL.Query().Has("try") {
 		c = c.withTimeout(trialTimeout)
+	} else if carriesState(path) {
+		c = c.withTimeout(stateTimeout)
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
@@ -205,8 +209,13 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	return index, nil
 }
 
+// carriesState reports whether a request or its response contains the whole cluster state.
+func carriesState(path string) bool {
+	return strings.HasPrefix(path, "/v1/state") || strings.HasPrefix(path, "/v1/log-state")
+}
+
 func responseLimit(path string) int {
-	if strings.HasPrefix(path, "/v1/state") || strings.HasPrefix(path, "/v1/log-state") {
+	if carriesState(path) {
 		return maxStateResponse
 	}
 	return maxResponse

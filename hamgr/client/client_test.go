@@ -36,6 +36,30 @@ func TestEverySavedStateFitsIntoAResponse(t *testing.T) {
 	}
 }
 
+// slowServer answers each request after a delay.
+type slowServer time.Duration
+
+func (d slowServer) RoundTrip(r *http.Request) (*http.Response, error) {
+	select {
+	case <-r.Context().Done():
+		return nil, r.Context().Err()
+	case <-time.After(time.Duration(d)):
+		return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+	}
+}
+
+func TestALargeStateGetsMoreTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewClient("http://h1", nil)
+		c.http.Transport = slowServer(2 * apiv1.CallTimeout)
+		for path, want := range map[string]bool{"/v1/state": true, "/v1/state/restore": true, "/v1/status": false} {
+			if err := c.Do(t.Context(), http.MethodPost, path, nil, nil); (err == nil) != want {
+				t.Errorf("%s: got %v, want a response: %v", path, err, want)
+			}
+		}
+	})
+}
+
 func TestDefaultPort(t *testing.T) {
 	for url, want := range map[string]string{
 		"https://h1":          "http://h1:7400",
