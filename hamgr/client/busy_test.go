@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,13 +17,11 @@ import (
 var errBusy = apiv1.Failure(apiv1.CodeUnreachable, "", "the leader is busy").WithDetail(apiv1.DetailBusy)
 
 func TestBusyRequestIsRepeatedUnlessForwarded(t *testing.T) {
-	responses := make(chan *apiv1.Error, 2)
-	responses <- errBusy
-	responses <- errBusy
+	var requests atomic.Int32
 	server, _ := fakeHost(t, func(w http.ResponseWriter, _ *http.Request) {
-		if len(responses) > 0 {
+		if requests.Add(1) <= 2 {
 			w.WriteHeader(http.StatusServiceUnavailable)
-			_ = json.NewEncoder(w).Encode(map[string]any{"error": <-responses})
+			_ = json.NewEncoder(w).Encode(map[string]any{"error": errBusy})
 		}
 	})
 	c := NewClient(server.URL, nil)

@@ -162,7 +162,7 @@ func TestRoutineTrialBootsTakeTurns(t *testing.T) {
 			r := &replica{host: c.Host, node: c.node, hello: wire.Hello{Domain: name, UUID: name, Boot: true}}
 			enlist(r).requests = make(chan func())
 		}
-		go func(s *slot) { (<-s.requests)() }(c.slots[name])
+		go func(s *slot) { check.Receive(t, s.requests, "the trial")() }(c.slots[name])
 		return c.Try(t.Context(), apiv1.GuestNeeds{Domain: name, Boot: true})
 	}
 	defer clear(c.slots)
