@@ -118,7 +118,11 @@ func (c *Cluster) Understood(cmd core.Command) error { return c.machine.state.Lo
 
 // warnOfOlder is for a host that goes back to an older hamgr. It is taken in, as it looks after guests.
 func (c *Cluster) warnOfOlder(cmd core.Command) {
-	if n := cmd.Node; cmd.Kind == core.RegisterNode && n != nil && n.Level() < c.machine.state.Load().Needs() {
+	n := cmd.Node
+	if cmd.Kind != core.RegisterNode || n == nil || n.Level() >= core.Level() { // Needs examines every guest.
+		return
+	}
+	if n.Level() < c.machine.state.Load().Needs() {
 		c.log.Warn("a host was downgraded, and does not support all options of the protected guests; upgrade it again", "node", n.Name)
 	}
 }

@@ -36,6 +36,13 @@ var workloads = []workload{
 		_, _ = b.Apply(2, c)
 		return func() { _, _ = b.Apply(2, c) }
 	}},
+	{"registration", 1, func(s State, _ View) func() {
+		return func() {
+			for _, n := range []Node{{Name: "h07"}, {Name: "new", RunID: NewRunID("1")}} {
+				_ = s.Understood(Command{Kind: RegisterNode, Node: &n})
+			}
+		}
+	}},
 	{"idle round", 8, func(s State, v View) func() {
 		a := NewAgenda(s)
 		return func() { a.Decide(v) }

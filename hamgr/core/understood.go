@@ -69,6 +69,9 @@ func (s State) mayRegister(n *Node) error {
 		s.Nodes = with(s.Nodes, n.Name, *n)
 		return s.understands(int(FeatureWitnesses))
 	}
+	if known || n.Level() >= Level() { // Needs is slow, and a node that waits for a leader asks many times a second.
+		return nil
+	}
 
 	needs := s.Needs()
 	if s.AutoManagers {
@@ -80,7 +83,7 @@ func (s State) mayRegister(n *Node) error {
 	if len(s.Inherited) > 0 { // The log may contain assignments that skip their generations.
 		needs = max(needs, int(FeatureInheritedDisks))
 	}
-	if known || n.Level() >= needs {
+	if n.Level() >= needs {
 		return nil
 	}
 	return OlderHosts(n.Name)
