@@ -37,6 +37,8 @@ const (
 	siteIdle = 8 * time.Second
 	// viewPause lets the leader's cache of the hosts' statistics expire.
 	viewPause = 300 * time.Millisecond
+	// siteBatch is the most commands that Raft applies together.
+	siteBatch = 64
 )
 
 func measureSites(ctx context.Context, r *run) error {
@@ -73,8 +75,10 @@ type siteRun struct {
 
 // measureSite runs all steps, even after one has failed.
 func (r *run) measureSite(ctx context.Context, costs siteCosts) (err error) {
-	if costs.values[applyCPU], err = applyCost(costs.Size); err != nil {
-		return err
+	for row, together := range map[*siteRow]int{applyCPU: 1, batchCPU: siteBatch} {
+		if costs.values[row], err = applyCost(costs.Size, together); err != nil {
+			return err
+		}
 	}
 	r.say("%v: start", costs.Size)
 	s := &siteRun{costs: costs.values}
@@ -111,8 +115,9 @@ func (r *run) measureSite(ctx context.Context, costs siteCosts) (err error) {
 	return errors.Join(errs...)
 }
 
-// applyCost returns the CPU time of one command in ms, including garbage collection. Each command changes another guest.
-func applyCost(size site.Size) (float64, error) {
+// applyCost returns the CPU time of one command in ms, including garbage collection, if so many are applied together.
+// Each command changes another guest.
+func applyCost(size site.Size, together int) (float64, error) {
 	used := func() time.Duration {
 		var t unix.Timespec
 		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t) // This clock always exists.
@@ -121,12 +126,17 @@ func applyCost(size site.Size) (float64, error) {
 	s := size.State()
 	runtime.GC()
 	began, count := used(), 0
-	for ; used()-began < 500*time.Millisecond; count++ {
-		p := s.Protections[site.Guest(count%size.Guests)]
-		c := core.Command{Kind: core.BackupSucceeded, Domain: p.Domain, Generation: p.Generation, Time: time.Now()}
-		if err := core.Apply(&s, s.Index+1, c); err != nil {
-			return 0, fmt.Errorf("apply a command: %w", err)
+	for used()-began < 300*time.Millisecond {
+		batch := core.NewBatch(s)
+		for i := range uint64(together) {
+			p := s.Protections[site.Guest(count%size.Guests)]
+			c := core.Command{Kind: core.BackupSucceeded, Domain: p.Domain, Generation: p.Generation, Time: time.Now()}
+			if _, err := batch.Apply(s.Index+1+i, c); err != nil {
+				return 0, fmt.Errorf("apply a command: %w", err)
+			}
+			count++
 		}
+		s = batch.State()
 	}
 	return ms(used()-began) / float64(count), nil
 }

@@ -26,6 +26,7 @@ var (
 	idleLeader         = &siteRow{"Idle leader", "% of a core", nil}
 	idleManager        = &siteRow{"Another idle manager", "% of a core", nil}
 	applyCPU           = &siteRow{"Applying one Raft command", "CPU ms", threefold}
+	batchCPU           = &siteRow{fmt.Sprintf("Applying one in a batch of %d", siteBatch), "CPU ms", nil}
 	protectCPU         = &siteRow{"`hamgr protect`", "CPU ms", threefold}
 	protectTime        = &siteRow{"`hamgr protect`", "seconds", nil}
 	protectChecks      = &siteRow{"`hamgr protect`", "checks by hosts", nil}
@@ -39,8 +40,8 @@ var (
 	nightlyConnections = &siteRow{"Nightly backup, per guest", "connections", nil}
 
 	siteRows = []*siteRow{
-		idleLeader, idleManager, applyCPU, protectCPU, protectTime, protectChecks, statusCPU, metricsCPU, planCPU,
-		failureCPU, failureTime, nightlyCPU, nightlyRequests, nightlyConnections,
+		idleLeader, idleManager, applyCPU, batchCPU, protectCPU, protectTime, protectChecks, statusCPU, metricsCPU,
+		planCPU, failureCPU, failureTime, nightlyCPU, nightlyRequests, nightlyConnections,
 	}
 )
 

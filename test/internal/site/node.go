@@ -3,6 +3,7 @@ package site
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -11,6 +12,8 @@ import (
 	"path/filepath"
 	"runtime/pprof"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/cluster"
@@ -56,18 +59,27 @@ func Init() {
 	if text == "" {
 		return
 	}
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // An error also means that the parent has gone.
-		os.Exit(0)
-	}()
 
 	r := &role{agents: map[string]*agent{}}
-	err := json.Unmarshal([]byte(text), &r.spec)
+	err := errors.Join(exitWithParent(), json.Unmarshal([]byte(text), &r.spec))
 	if err == nil {
 		err = serve.Run(context.Background(), r.config(r.Host), version, r)
 	}
 	fmt.Fprintln(os.Stderr, "the node has stopped:", err)
 	os.Exit(1)
+}
+
+// exitWithParent ends this process when the parent's end of the standard input is closed. The kernel is asked for a
+// signal as well, because a failed host's process is stopped, and cannot read.
+func exitWithParent() error {
+	go func() {
+		_, _ = io.Copy(io.Discard, os.Stdin) // An error also means that the parent has gone.
+		os.Exit(0)
+	}()
+	_, ownerErr := unix.FcntlInt(0, unix.F_SETOWN, os.Getpid())
+	_, signalErr := unix.FcntlInt(0, unix.F_SETSIG, int(unix.SIGKILL))
+	_, flagErr := unix.FcntlInt(0, unix.F_SETFL, unix.O_ASYNC)
+	return errors.Join(ownerErr, signalErr, flagErr)
 }
 
 // role is the serve.Role of a host with a fake agent.
@@ -77,8 +89,11 @@ type role struct {
 	agents map[string]*agent // its own and those of the stand-ins
 }
 
-// Register allows for a slow start, because all nodes load their state at once.
-func (*role) Register(c *cluster.Config) { c.ReadyWithin = settleLimit }
+// Register allows for a slow start, because all nodes load their state at once. It also applies Options.Patience to the
+// timeouts of Raft that have no setting.
+func (r *role) Register(c *cluster.Config) {
+	c.ReadyWithin, c.RPC, c.Commit = settleLimit, r.Patience, r.Patience/20
+}
 
 func (*role) Watch(d *detector.Config, _ serve.Parts) { d.MemoryFree = memoryFree }
 

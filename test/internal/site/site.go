@@ -223,9 +223,9 @@ func (s *Site) launch(ctx context.Context, z spec) error {
 
 	c := exec.Command("/proc/self/exe")
 	c.Env, c.Stdout, c.Stderr = append(os.Environ(), nodeVariable+"="+string(text)), log, log
-	// If this program is killed, the pipe ends a running node, and the kernel ends a stopped one in its orphaned group.
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	if _, err := c.StdinPipe(); err != nil {
+	// Linux divides the CPU time among sessions, so each node gets a share of its own, as a service would.
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if _, err := c.StdinPipe(); err != nil { // See exitWithParent.
 		return err
 	}
 	if err := netspace.In(s.namespace, c.Start); err != nil {

@@ -74,6 +74,7 @@ func testNightlyBackups(t *testing.T, busyLoops int) {
 	defer cancel()
 	for range busyLoops {
 		loop := procgroup.Command(ctx, "timeout", "3m", "sh", "-c", "while :; do :; done")
+		loop.SysProcAttr.Setpgid, loop.SysProcAttr.Setsid = false, true // It competes with each node as an equal.
 		check.Must(t, loop.Start())
 		others.Go(func() { _ = loop.Wait() }) // It reports the signal.
 	}
