@@ -251,7 +251,7 @@ func (s *siteRun) measureBackup(ctx context.Context) error {
 func (s *siteRun) measureFailure(ctx context.Context) error {
 	w, err := s.work(ctx, func() error { return s.Fail(ctx, s.Other, s.Manager) })
 	if err == nil {
-		s.costs[failureCPU], s.costs[failureTime] = w.cpu, w.seconds
+		s.costs[failureCPU], s.costs[failureTime], s.costs[failureChecks] = w.cpu, w.seconds, float64(w.Checks)
 	}
 	return err
 }

@@ -35,13 +35,14 @@ var (
 	planCPU            = &siteRow{"`hamgr drain --dry-run`", "CPU ms", nil}
 	failureCPU         = &siteRow{"A host fails, until all are protected", "CPU ms", withGuests}
 	failureTime        = &siteRow{"A host fails, until all are protected", "seconds", nil}
+	failureChecks      = &siteRow{"A host fails, until all are protected", "checks by hosts", nil}
 	nightlyCPU         = &siteRow{"Nightly backup, per guest", "CPU ms", nil}
 	nightlyRequests    = &siteRow{"Nightly backup, per guest", "requests", nil}
 	nightlyConnections = &siteRow{"Nightly backup, per guest", "connections", nil}
 
 	siteRows = []*siteRow{
 		idleLeader, idleManager, applyCPU, batchCPU, protectCPU, protectTime, protectChecks, statusCPU, metricsCPU,
-		planCPU, failureCPU, failureTime, nightlyCPU, nightlyRequests, nightlyConnections,
+		planCPU, failureCPU, failureTime, failureChecks, nightlyCPU, nightlyRequests, nightlyConnections,
 	}
 )
 
