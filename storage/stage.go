@@ -71,6 +71,7 @@ func (r *Replica) BorrowFrom(l *Lender) {
 		}
 	}
 	s.lender, s.allowance = l, StageAllowance(counted)
+	s.share = min(s.share, s.allowance)
 	l.unreserved.Add(s.unreserved)
 }
 

@@ -148,8 +148,8 @@ func TestHugePagesHaveOnlyTheSmallestAllowance(t *testing.T) {
 	for huge, want := range map[bool]uint64{false: 64 * mib, true: smallStage} {
 		r := openInMemory(t, tmpfsFile(t, 1), 512*mib)
 		r.images[0].huge = huge
-		if r.BorrowFrom(&Lender{}); r.stage.allowance>>20 != want>>20 {
-			t.Errorf("huge pages: %t: got an allowance of %d bytes, want %d", huge, r.stage.allowance, want)
+		if r.BorrowFrom(&Lender{}); r.stage.allowance>>20 != want>>20 || r.stage.share>>20 != want>>20 {
+			t.Errorf("huge pages: %t: got an allowance of %d bytes and a share of %d, want %d", huge, r.stage.allowance, r.stage.share, want)
 		}
 	}
 }
