@@ -102,9 +102,15 @@ func (s *sender) shared(n Notice) bool {
 }
 
 // tell tries until the receiver takes the notices, or surely never will. One that is away is waited for.
-// If it does not take several together, each half gets its own attempt, so that one failure cannot lose them all.
-func (s *sender) tell(ctx context.Context, list ...Notice) {
-	began, said := time.Now(), false
+func (s *sender) tell(ctx context.Context, list ...Notice) { s.tellSince(ctx, time.Now(), list) }
+
+// tellSince splits notices that the receiver does not take together, so that one failure cannot lose them all. Only a
+// single notice gets the sender's patience anew, because later alarms wait meanwhile.
+func (s *sender) tellSince(ctx context.Context, began time.Time, list []Notice) {
+	if len(list) == 1 {
+		began = time.Now()
+	}
+	said := false
 	defer func() {
 		if said && ctx.Err() != nil { // the next leader retries, and reports its own failures
 			s.outcome(nil)
@@ -124,8 +130,8 @@ func (s *sender) tell(ctx context.Context, list ...Notice) {
 			return
 		case errors.Is(err, errRefused), errors.Is(err, errFailed) && time.Since(began) > s.patience:
 			if half := len(list) / 2; half > 0 {
-				s.tell(ctx, list[:half]...)
-				s.tell(ctx, list[half:]...)
+				s.tellSince(ctx, began, list[:half])
+				s.tellSince(ctx, began, list[half:])
 				return
 			}
 			s.log.Warn("alarm not delivered", "alarm", list[0].ID, "err", err)

@@ -64,6 +64,9 @@ func TestFailedMessageDoesNotLoseAllOfItsAlarms(t *testing.T) {
 		"a short outage": {want: 20, fails: func(_ []Notice, elapsed time.Duration) error {
 			return map[bool]error{true: errFailed}[elapsed < time.Minute]
 		}},
+		"one alarm that fails": {want: 19, fails: func(list []Notice, _ time.Duration) error {
+			return map[bool]error{true: errFailed}[slices.ContainsFunc(list, isBad)]
+		}},
 		"one rejected alarm": {want: 19, fails: func(list []Notice, _ time.Duration) error {
 			return map[bool]error{true: errRefused}[slices.ContainsFunc(list, isBad)]
 		}},
@@ -84,7 +87,7 @@ func TestFailedMessageDoesNotLoseAllOfItsAlarms(t *testing.T) {
 				s.add(Notice{Type: Solo, Stage: Begins, Guest: fmt.Sprintf("g%02d", i)}.identified())
 			}
 			go s.run(t.Context())
-			time.Sleep(time.Hour)
+			time.Sleep(100 * time.Second)
 			if len(accepted) != c.want {
 				t.Errorf("%s: the receiver got %d alarms, want %d", name, len(accepted), c.want)
 			}
