@@ -47,7 +47,6 @@ func (s Status) Health(domain string) (Health, error) {
 
 	faults := slices.DeleteFunc(slices.Clone(h.Items), func(p Problem) bool { return p.Advisory })
 	h.Problems = append(DescribeProblems(faults), h.Missing...)
-	h.Text = strings.ReplaceAll(strings.Join(append(GroupProblems(faults), h.Missing...), "; "), "\n", " ")
 	for _, p := range h.Items {
 		if p.Missing {
 			h.Missing = append(h.Missing, p.Message)
@@ -56,6 +55,7 @@ func (s Status) Health(domain string) (Health, error) {
 
 	h.OK = len(h.Problems) == 0
 	h.AsOf = s.digestMissing(h)
+	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
 	if h.OK {
 		isOff := func(p ProtectionStatus) bool { return p.Phase == core.Off }
 		on := slices.DeleteFunc(slices.Clone(s.Protections), isOff)
@@ -65,8 +65,10 @@ func (s Status) Health(domain string) (Health, error) {
 		}
 	}
 
-	for _, line := range GroupProblems(slices.DeleteFunc(slices.Clone(h.Items), func(p Problem) bool { return !p.Advisory })) {
-		h.Text += "; " + line
+	for _, p := range h.Items {
+		if p.Advisory {
+			h.Text += "; " + p.String()
+		}
 	}
 	return h, nil
 }

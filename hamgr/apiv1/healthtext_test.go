@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-func TestHealthGroupsItsTextButListsEveryProblem(t *testing.T) {
+// Monitoring scripts search the text for a guest's name.
+func TestHealthNamesEveryProblemInItsText(t *testing.T) {
 	s := Status{Index: 1, Leader: "h1"}
 	for i := range 60 {
 		guest := fmt.Sprint("g", i)
@@ -17,7 +18,7 @@ func TestHealthGroupsItsTextButListsEveryProblem(t *testing.T) {
 	if err != nil || len(h.Problems) != 60 || len(h.Items) != 120 || len(h.Missing) != 60 {
 		t.Errorf("got %+v (%v), want an entry for each problem", h, err)
 	}
-	if strings.Count(h.Text, "59 similar messages") != 2 || strings.Count(h.Text, "is solo") != 1 {
-		t.Errorf("got %q, want each kind of problem once", h.Text)
+	if strings.Count(h.Text, "loses time") != 60 || strings.Count(h.Text, "is solo") != 60 {
+		t.Errorf("got %q, want each problem once", h.Text)
 	}
 }
