@@ -20,8 +20,14 @@ const (
 	maxQueueTime = time.Second
 )
 
-// limited returns h with a limit of its own. kind names its requests in the plural.
+// limited returns h with a limit of its own. kind names its requests in the plural. Older commands and other HTTP clients
+// would fail instead of repeating a request, so theirs only wait in the queue.
 func (s *Server) limited(kind string, h handler) handler {
+	return s.limitedFor(func(r *http.Request) bool { return r.Header.Get(apiv1.Repeats) != "" }, kind, h)
+}
+
+// limitedFor is limited with another test for the requests that may be refused.
+func (s *Server) limitedFor(repeats func(*http.Request) bool, kind string, h handler) handler {
 	slots := make(chan struct{}, maxBulkRequests)
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		select {
@@ -31,7 +37,9 @@ func (s *Server) limited(kind string, h handler) handler {
 		case <-r.Context().Done():
 			return nil, r.Context().Err()
 		case <-time.After(maxQueueTime):
-			// Older nodes and commands know this code, and repeat the request.
+			if !repeats(r) {
+				return h(r, in)
+			}
 			return nil, apiv1.Failure(apiv1.CodeUnreachable, "nothing was changed; try again later",
 				"the leader %s is busy with %d other %s", s.Node, maxBulkRequests, kind).WithDetail(apiv1.DetailBusy)
 		}
@@ -53,10 +61,10 @@ func (s *Server) limitingStarts(h handler) handler {
 	}
 }
 
-// limitingClaims limits the requests for claims to backups. The end of a claim is exempt, because an older command
-// would not repeat it, and another host would then repeat the backup.
+// limitingClaims limits the requests for claims to backups, which older commands repeat too. The end of a claim is
+// exempt, because an older command would not repeat that, and another host would then repeat the backup.
 func (s *Server) limitingClaims(h handler) handler {
-	limited := s.limited("claims to backups", h)
+	limited := s.limitedFor(func(*http.Request) bool { return true }, "claims to backups", h)
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		var q apiv1.BackupClaimRequest
 		if json.Unmarshal(in, &q) == nil && q.End {

@@ -40,6 +40,7 @@ func TestExcessStartsAreBusyButFailoversAreNot(t *testing.T) {
 		send := func(ctx context.Context, guest, body string) error {
 			r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
 			r.SetPathValue("domain", guest)
+			r.Header.Set(apiv1.Repeats, "1")
 			_, err := h(r, json.RawMessage(body))
 			return err
 		}
@@ -69,6 +70,44 @@ func TestExcessStartsAreBusyButFailoversAreNot(t *testing.T) {
 		exempt.Wait()
 		check.Must(t, call(t.Context(), "off")) // The slots are free again.
 	})
+}
+
+func TestClientThatWouldNotRepeatIsNeverBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := (&Server{}).limited("new protections", func(*http.Request, json.RawMessage) (any, error) {
+			time.Sleep(10 * time.Second)
+			return nil, nil
+		})
+		var script sync.WaitGroup
+		for range 50 {
+			script.Go(func() {
+				if _, err := h(httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", nil), nil); err != nil {
+					t.Errorf("got %v, want success", err)
+				}
+			})
+		}
+		script.Wait()
+	})
+}
+
+func TestLeaderLearnsWhetherTheClientRepeats(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	var got atomic.Value
+	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		got.Store(r.Header.Get(apiv1.Repeats))
+		reply(w, nil, nil)
+	}))
+	defer leader.Close()
+	w.set(func() { w.nodes["h1"].http = leader })
+
+	check.Must(t, w.client("h2").Do(t.Context(), http.MethodPost, "/v1/plan", nil, nil))
+	if got.Load() != "1" {
+		t.Errorf("got the header %q from a command, want 1", got.Load())
+	}
+	_, err := w.nodes["h2"].server.lead(true, nil)(httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/v1/plan", nil), nil)
+	if err != nil || got.Load() != "" {
+		t.Errorf("got the header %q from another client (%v), want none", got.Load(), err)
+	}
 }
 
 func TestBusyIsPassedOnWithoutRetries(t *testing.T) {

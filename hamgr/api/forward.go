@@ -181,7 +181,7 @@ func (s *Server) forward(r *http.Request, in json.RawMessage, name, addr string,
 	defer deposed(nil)
 	go s.watchLeader(ctx, name, patient, deposed) // it ends with ctx
 	leader := s.peer(addr)
-	leader.User = s.user(r)
+	leader.User, leader.Repeats = s.user(r), r.Header.Get(apiv1.Repeats) != ""
 	index, err := leader.SendOn(ctx, r.Method, r.URL.RequestURI(), in, &out)
 	if e, ok := errors.AsType[*apiv1.Error](context.Cause(ctx)); ok && errors.Is(err, context.Canceled) {
 		return nil, e

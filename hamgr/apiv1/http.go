@@ -11,6 +11,8 @@ const (
 	Forwarded = "Hamgr-Forwarded"
 	// OrderedBy identifies the user who made the request. In a forwarded request it also identifies the node.
 	OrderedBy = "Hamgr-Ordered-By"
+	// Repeats marks a request whose sender repeats it if the leader is busy. Other requests are not refused as busy.
+	Repeats = "Hamgr-Repeats"
 	// IndexSeen is set in the leader's response. It is the index of the cluster state after the request.
 	IndexSeen = "Hamgr-Index"
 )

@@ -41,6 +41,8 @@ type Client struct {
 	// OnStale, if set, is called with a warning when the node has no leader, and so responds with the last cluster
 	// state that it knew, which may be outdated.
 	OnStale func(warning string)
+	// Repeats makes SendOn say that the request's origin repeats it while the leader is busy. Do always says so.
+	Repeats bool
 
 	base  string
 	plain bool // the URL is http, not https
@@ -164,6 +166,9 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any, forwa
 	req.Header.Set(apiv1.OrderedBy, c.User) // the name under which the cluster's events list the request
 	if forwarded {
 		req.Header.Set(apiv1.Forwarded, "1")
+	}
+	if !forwarded || c.Repeats {
+		req.Header.Set(apiv1.Repeats, "1")
 	}
 
 	if req.URL.Query().Has("try") {
