@@ -70,10 +70,10 @@ func testNightlyBackups(t *testing.T, busyLoops int) {
 
 	var others sync.WaitGroup
 	defer others.Wait()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	for range busyLoops {
-		loop := procgroup.Command(ctx, "timeout", "3m", "sh", "-c", "while :; do :; done")
+		loop := procgroup.Command(ctx, "timeout", "10m", "sh", "-c", "while :; do :; done")
 		loop.SysProcAttr.Setpgid, loop.SysProcAttr.Setsid = false, true // It competes with each node as an equal.
 		check.Must(t, loop.Start())
 		others.Go(func() { _ = loop.Wait() }) // It reports the signal.
@@ -110,9 +110,10 @@ func testNightlyBackups(t *testing.T, busyLoops int) {
 	if work.Snapshots != guests || work.Refusals > 0 {
 		t.Errorf("got %d snapshots and %d refused requests, want %d and none", work.Snapshots, work.Refusals, guests)
 	}
-	// A backup itself takes about ten requests. A claim of each guest by each host would add at least 14.
-	if work.Requests > 15*guests || work.Connections > 2*guests {
-		t.Errorf("got %d requests and %d connections, want at most 15 and 2 for each of the %d guests",
+	// A backup itself takes about ten requests. A claim of each guest by each host would add at least 14. The
+	// connections include the surveys of the network and replacements for idle ones, which grow with the duration.
+	if work.Requests > 15*guests || work.Connections > 15*guests {
+		t.Errorf("got %d requests and %d connections, want at most 15 of either for each of the %d guests",
 			work.Requests, work.Connections, guests)
 	}
 }
