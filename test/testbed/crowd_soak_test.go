@@ -4,6 +4,7 @@ package testbed
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +49,7 @@ func TestManyGuestsOfOneHost(t *testing.T) {
 }
 
 // A host with ten guests in restart mode loses power. Its backup host boots all of them, and all get a replica again.
-// The log shows when the boots were complete, and how long libvirt alone takes to start as many guests.
+// The log shows when libvirt launched each QEMU and had started it, and how long it takes for as many without hamgr.
 func TestBareGuestsOfOneHostBootAndGetReplicas(t *testing.T) {
 	const guests = 10
 	b := own(t, Options{Hosts: 3, Config: slowHosts}, 3)
@@ -62,7 +63,11 @@ func TestBareGuestsOfOneHostBootAndGetReplicas(t *testing.T) {
 	began := time.Now()
 	must(t, c.each(func(g image.Guest) error { return b.boot(ctx, "h1", g) }))
 	t.Logf("libvirt alone starts the guests in %d ms", time.Since(began).Milliseconds())
-	must(t, c.Protect(ctx, "h1", "--mode", "restart", "--backup", "h2"))
+	_, err = b.Tell(ctx, "h1", "drain", "h3") // All replicas go to h2, without being pinned there.
+	must(t, err)
+	must(t, c.Protect(ctx, "h1", "--mode", "restart"))
+	_, err = b.Tell(ctx, "h1", "undrain", "h3")
+	must(t, err)
 
 	off, err := b.Host("h1").PowerOff()
 	must(t, err)
@@ -77,8 +82,8 @@ func TestBareGuestsOfOneHostBootAndGetReplicas(t *testing.T) {
 			after[e.Kind] = append(after[e.Kind], ms(e.Time.Sub(off)))
 		}
 	}
-	t.Logf("decided after %.0f ms; booted after %.0f ms; protected after %.0f ms",
-		after[core.FailOver], after[core.Restored], after[core.Synced])
+	t.Logf("decided after %.0f ms; QEMU launched after %.0f ms; booted after %.0f ms; protected after %.0f ms",
+		after[core.FailOver], launches(t, b, "h2", off), after[core.Restored], after[core.Synced])
 	if len(after[core.FailOver]) != guests || len(after[core.Restored]) != guests {
 		t.Errorf("%d failovers and %d boots, want %d each", len(after[core.FailOver]), len(after[core.Restored]), guests)
 	}
@@ -87,4 +92,17 @@ func TestBareGuestsOfOneHostBootAndGetReplicas(t *testing.T) {
 	if got := len(strings.Fields(running)); got != guests {
 		t.Errorf("h2 runs %d guests, want %d: %s", got, guests, running)
 	}
+}
+
+// launches returns when libvirt launched the QEMUs of a crowd on a host, in ms after the given time.
+func launches(t *testing.T, b *Bed, host string, since time.Time) (after []float64) {
+	t.Helper()
+	times, err := b.Run(t.Context(), host, "stat -c %.3Y /run/libvirt/qemu/c*.pid | sort")
+	must(t, err)
+	for _, field := range strings.Fields(times) {
+		seconds, err := strconv.ParseFloat(field, 64)
+		must(t, err)
+		after = append(after, 1000*seconds-float64(since.UnixMilli()))
+	}
+	return after
 }
