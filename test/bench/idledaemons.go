@@ -16,26 +16,30 @@ import (
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
-// idleDaemons compares what the daemons spend on an idle guest with the release, in each mode.
+// idleDaemons compares what the daemons spend on a checkpoint, and on an idle guest in each mode, with the release.
 var idleDaemons = section{name: "idle-daemons", limit: time.Hour, run: measureIdleDaemons}
 
 const (
 	bareGuests = 10
 	// bareTime is the duration of one measurement.
-	bareTime = 20 * time.Second
+	bareTime = 15 * time.Second
+	// pingRate is the number of requests per second, and so of checkpoints, while their cost is measured.
+	pingRate = 20
 )
 
 // daemonUsage is what the daemons of a lab use.
 type daemonUsage struct {
 	percent     float64 // of one core, for hamgr and libvirtd on all hosts
+	hamgr       float64 // the same without libvirtd
 	descriptors float64 // of hamgr on h1
 }
 
 func measureIdleDaemons(ctx context.Context, r *run) error {
 	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) {
-		r.say("%s: %d guests without an operating system", v.name, bareGuests+1)
-		options := testbed.Options{Hosts: 3, Out: filepath.Join(r.out, v.name), Program: program, Progress: io.Discard}
-		bed, err := testbed.Up(ctx, options)
+		r.say("%s: a small Linux guest, and then %d guests without an operating system", v.name, bareGuests+1)
+		bed, err := testbed.Up(ctx, testbed.Options{
+			Hosts: 3, Out: filepath.Join(r.out, v.name), Program: program, Progress: io.Discard, Config: overheadConfig,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -43,12 +47,81 @@ func measureIdleDaemons(ctx context.Context, r *run) error {
 		if err := bed.WaitCluster(ctx); err != nil {
 			return nil, err
 		}
+		checkpoint, err := r.checkpointCosts(ctx, bed)
+		if err != nil {
+			return nil, err
+		}
 		crowd, err := bed.StartBareCrowd(ctx, "h1", bareGuests+1)
 		if err != nil {
 			return nil, err
 		}
-		return r.idleCosts(ctx, crowd)
+		idle, err := r.idleCosts(ctx, crowd)
+		return append(checkpoint, idle...), err
 	})
+}
+
+// checkpointCosts measures hamgr while a small guest is idle, and while it answers pings. It then removes the guest.
+func (r *run) checkpointCosts(ctx context.Context, bed *testbed.Bed) ([]cost, error) {
+	g := testbed.G1(256)
+	if err := bed.Start(ctx, "h1", g); err != nil {
+		return nil, err
+	}
+	var quiet, busy checkpointUsage
+	err := guestOnHost{bed, "h1", g.Name}.whileProtected(ctx, buffer, func() (err error) {
+		if err := errors.Join(trialLoadsOn(bed, "h2").awaitPass(ctx), wait.Sleep(ctx, idleRest)); err != nil {
+			return err
+		}
+		if quiet, err = r.checkpointUsage(ctx, bed, g.Name, "without requests"); err != nil {
+			return err
+		}
+		address, _, _ := strings.Cut(g.IP, "/")
+		pid, err := bed.Run(ctx, "client", `ping -q -i "$1" "$2" >/dev/null 2>&1 & echo $!`, fmt.Sprint(1.0/pingRate), address)
+		if err != nil {
+			return err
+		}
+		busy, err = r.checkpointUsage(ctx, bed, g.Name, "with requests")
+		_, stopping := bed.Run(ctx, "client", "kill "+pid)
+		return errors.Join(err, stopping)
+	}, "--backup", "h2")
+	if err != nil {
+		return nil, err
+	}
+	if busy.checkpoints <= quiet.checkpoints {
+		return nil, errors.New("the requests have caused no checkpoints")
+	}
+	_, err = bed.Host("h1").Exec(ctx, "virsh", "destroy", g.Name)
+	how := fmt.Sprintf("CPU time of hamgr on three hosts while a guest answers %d pings a second, ", pingRate)
+	return []cost{{
+		name: "checkpoint_cpu", unit: "ms", how: how + "minus that without pings, for each additional checkpoint",
+		value: (busy.ms - quiet.ms) / (busy.checkpoints - quiet.checkpoints),
+	}, {
+		name: "checkpoint_cpu_with_heartbeats", unit: "ms", how: how + "divided by the number of checkpoints",
+		value: busy.ms / busy.checkpoints,
+	}}, err
+}
+
+// checkpointUsage is hamgr's CPU time and a guest's checkpoints, both per second.
+type checkpointUsage struct{ ms, checkpoints float64 }
+
+func (r *run) checkpointUsage(ctx context.Context, bed *testbed.Bed, guest, when string) (checkpointUsage, error) {
+	before, err := countersOf(ctx, bed, guest)
+	if err != nil {
+		return checkpointUsage{}, err
+	}
+	u, err := r.daemonUsage(ctx, bed, when, bareTime)
+	if err != nil {
+		return checkpointUsage{}, err
+	}
+	after, err := countersOf(ctx, bed, guest)
+	if err != nil {
+		return checkpointUsage{}, err
+	}
+	if after.generation != before.generation {
+		return checkpointUsage{}, errors.New("the guest lost its replica")
+	}
+	rate := float64(after.stats.Epochs-before.stats.Epochs) / after.at.Sub(before.at).Seconds()
+	r.say("    %.1f checkpoints a second", rate)
+	return checkpointUsage{10 * u.hamgr, rate}, nil
 }
 
 // idleCosts measures the daemons without a protected guest, with one, and with bareGuests more in each mode. The first
@@ -135,7 +208,7 @@ func (r *run) daemonUsage(ctx context.Context, bed *testbed.Bed, when string, d 
 		return u, err
 	}
 	hamgr, libvirtd := 100*(after["hamgr"]-before["hamgr"])/took, 100*(after["libvirtd"]-before["libvirtd"])/took
-	u.percent = hamgr + libvirtd
+	u.percent, u.hamgr = hamgr+libvirtd, hamgr
 
 	count, err := bed.Run(ctx, "h1", "ls /proc/$(pgrep -ox hamgr)/fd | wc -l")
 	if err == nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/bench/internal/load"
+	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // counters are the totals of a protection.
@@ -20,17 +21,24 @@ type counters struct {
 	cpu        [3]float64 // of the daemons on the primary, the backup host and the third host, in ms
 }
 
-func (g *overheadGuest) counters(ctx context.Context) (c counters, err error) {
+// countersOf returns the counters of a guest on h1, without the CPU times.
+func countersOf(ctx context.Context, bed *testbed.Bed, guest string) (counters, error) {
 	var p apiv1.ProtectionStatus
-	_, err = g.AwaitStatus(ctx, "h1", 30*time.Second, g.name+" is protected on h1", func(s apiv1.Status) bool {
-		p, _ = s.Guest(g.name)
+	_, err := bed.AwaitStatus(ctx, "h1", 30*time.Second, guest+" is protected on h1", func(s apiv1.Status) bool {
+		p, _ = s.Guest(guest)
 		return p.Phase == core.Protected && p.Primary == "h1" && p.Stats != nil && p.WantedMode == ""
 	})
 	if err != nil {
+		return counters{}, err
+	}
+	return counters{at: time.Now(), generation: p.Generation, stats: *p.Stats}, nil
+}
+
+func (g *overheadGuest) counters(ctx context.Context) (counters, error) {
+	c, err := countersOf(ctx, g.Bed, g.name)
+	if err != nil {
 		return c, err
 	}
-
-	c.at, c.generation, c.stats = time.Now(), p.Generation, *p.Stats
 	for i, host := range g.Nodes() {
 		if c.cpu[i], err = processCPU(g.Host(host).Pid(), daemonPID); err != nil {
 			return c, err
