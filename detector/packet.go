@@ -2,7 +2,6 @@ package detector
 
 import (
 	"crypto/hmac"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/detector/judge"
 	"github.com/hamgr/hamgr/detector/lease"
+	"github.com/hamgr/hamgr/internal/mac"
 )
 
 // A heartbeat is one UDP datagram, numbers big-endian:
@@ -92,9 +92,7 @@ func seal(b, key []byte) []byte {
 }
 
 func proof(b, key []byte) []byte {
-	h := hmac.New(sha256.New, key)
-	h.Write(b)
-	return h.Sum(nil)[:sealLength]
+	return mac.Append(nil, key, b)[:sealLength]
 }
 
 // open reads a sealed heartbeat.

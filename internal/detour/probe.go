@@ -3,7 +3,6 @@ package detour
 import (
 	"bytes"
 	"crypto/hmac"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/mac"
 	"github.com/hamgr/hamgr/internal/qos"
 )
 
@@ -55,9 +55,7 @@ type message struct {
 
 func (m message) marshal(key []byte) []byte {
 	b := binary.BigEndian.AppendUint64(append([]byte(magic), m.path, m.flags), m.sequence)
-	mac := hmac.New(sha256.New, key)
-	mac.Write(b)
-	return mac.Sum(b)[:messageLength]
+	return mac.Append(b, key, b)[:messageLength]
 }
 
 func parse(b, key []byte) (m message, ok bool) {

@@ -1,0 +1,21 @@
+package mac
+
+import (
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
+	"testing"
+)
+
+func TestEarlierCallsDoNotAffectTheResult(t *testing.T) {
+	key := make([]byte, 1) // The caller changes its key in place.
+	for i, k := range []byte{0, 0, 1, 1, 0, 2, 2, 2} {
+		key[0] = k
+		message := bytes.Repeat([]byte{byte(i)}, 20*i)
+		fresh := hmac.New(sha256.New, key)
+		fresh.Write(message)
+		if got, want := Append([]byte("out"), key, message), fresh.Sum([]byte("out")); !bytes.Equal(got, want) {
+			t.Errorf("call %d: got %x, want %x", i, got, want)
+		}
+	}
+}
