@@ -58,20 +58,24 @@ func (h *shipment) change(f func()) {
 // run encodes the slabs, too, so that this work does not add to the guest's pause.
 func (h *shipment) run(out *writer, pages *pageEncoder, epoch uint64) {
 	defer close(h.done)
-	h.err = out.write(appendFrame(nil, TypeBegin, binary.BigEndian.AppendUint64(nil, epoch)))
+	// BEGIN waits for the frames that follow it. Alone, it would only cost a write, and a wake-up of the backup host.
+	begin := [][]byte{appendFrame(nil, TypeBegin, binary.BigEndian.AppendUint64(nil, epoch))}
+	write := func(frames [][]byte) {
+		h.err, begin = out.write(append(begin, frames...)...), nil
+	}
 	for range h.wake {
 		h.mu.Lock()
 		slabs, last, whole := h.slabs, h.last, h.whole
 		h.slabs = nil
 		h.mu.Unlock()
 		for len(slabs) > atOnce && h.err == nil {
-			h.err = out.write(h.encode(pages, slabs[:atOnce], epoch)...)
+			write(h.encode(pages, slabs[:atOnce], epoch))
 			slabs = slabs[atOnce:]
 		}
 		if h.err == nil {
 			frames := append(h.encode(pages, slabs, epoch), last...)
 			h.ending = time.Now()
-			h.err = out.write(frames...)
+			write(frames)
 		}
 		if whole {
 			return

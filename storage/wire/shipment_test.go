@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"net"
 	"testing"
 	"time"
 
@@ -121,5 +122,29 @@ func TestCloseAfterBegin(t *testing.T) {
 			t.Error("an END was sent")
 		}
 		got = got[min(len(got), headerSize+int(binary.BigEndian.Uint32(got[4:]))):]
+	}
+}
+
+// countedWrites is a connection that discards what is written.
+type countedWrites struct {
+	net.Conn
+	n int
+}
+
+func (c *countedWrites) Write(b []byte) (int, error) {
+	c.n++
+	return len(b), nil
+}
+
+func TestSmallCheckpointTakesOneWrite(t *testing.T) {
+	conn := &countedWrites{}
+	s, c := NewSender(conn), NewCheckpoint()
+	c.Reset(1)
+	s.Begin(c)
+	c.Add(0, 0, make([]byte, PageSize))
+	c.SetDeviceState([]byte("state"))
+	check.Must(t, s.Ship(t.Context(), c))
+	if conn.n != 1 {
+		t.Errorf("got %d writes, want 1", conn.n)
 	}
 }
