@@ -3,11 +3,12 @@ package virt
 import (
 	"bytes"
 	"context"
-	"io"
-	"os"
+	"errors"
 	"path/filepath"
 	"regexp"
 	"slices"
+
+	"golang.org/x/sys/unix"
 )
 
 // libvirt rewrites a status file for each active domain whenever its state changes. Reading that file is cheap enough
@@ -48,15 +49,29 @@ func JustBooted(name string) bool {
 	return bytes.Contains(statusHead(name), []byte("<domstatus state='running' reason='booted'"))
 }
 
-// statusHead returns the start of a guest's status file, or nil if it cannot be read.
+// statusHead returns the start of a guest's status file, or nil if it cannot be read. It runs while the guest is
+// paused, and package os would need three times as many system calls.
 func statusHead(name string) []byte {
-	f, err := os.Open(statusFile(name))
-	if err != nil {
-		return nil
+	for {
+		head, err := readHead(statusFile(name))
+		if !errors.Is(err, unix.EINTR) {
+			return head
+		}
 	}
-	defer f.Close()
-	head, _ := io.ReadAll(io.LimitReader(f, 1<<10)) // The state is in the first element.
-	return head
+}
+
+func readHead(path string) ([]byte, error) {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer unix.Close(fd)
+	head := make([]byte, 1<<10) // The state is in the first element.
+	n, err := unix.Read(fd, head)
+	if err != nil {
+		return nil, err
+	}
+	return head[:n], nil
 }
 
 var pausedPattern = regexp.MustCompile(`<domstatus state='(paused|pmsuspended|crashed)' reason='([a-z-]+)'`)
