@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -25,6 +26,8 @@ const (
 	bareTime = 15 * time.Second
 	// pingRate is the number of requests per second, and so of checkpoints, while their cost is measured.
 	pingRate = 20
+	// pingRounds divides bareTime into turns with and without those requests.
+	pingRounds = 5
 )
 
 // daemonUsage is what the daemons of a lab use.
@@ -67,21 +70,20 @@ func (r *run) checkpointCosts(ctx context.Context, bed *testbed.Bed) ([]cost, er
 		return nil, err
 	}
 	var quiet, busy checkpointUsage
-	err := guestOnHost{bed, "h1", g.Name}.whileProtected(ctx, buffer, func() (err error) {
+	err := guestOnHost{bed, "h1", g.Name}.whileProtected(ctx, buffer, func() error {
 		if err := errors.Join(trialLoadsOn(bed, "h2").awaitPass(ctx), wait.Sleep(ctx, idleRest)); err != nil {
 			return err
 		}
-		if quiet, err = r.checkpointUsage(ctx, bed, g.Name, "without requests"); err != nil {
-			return err
+		for range pingRounds { // The turns alternate, so that a change of the machine's speed affects both alike.
+			if err := quiet.add(ctx, r, bed, g.Name, "without requests"); err != nil {
+				return err
+			}
+			err := whilePinging(ctx, bed, g, func() error { return busy.add(ctx, r, bed, g.Name, "with requests") })
+			if err != nil {
+				return err
+			}
 		}
-		address, _, _ := strings.Cut(g.IP, "/")
-		pid, err := bed.Run(ctx, "client", `ping -q -i "$1" "$2" >/dev/null 2>&1 & echo $!`, fmt.Sprint(1.0/pingRate), address)
-		if err != nil {
-			return err
-		}
-		busy, err = r.checkpointUsage(ctx, bed, g.Name, "with requests")
-		_, stopping := bed.Run(ctx, "client", "kill "+pid)
-		return errors.Join(err, stopping)
+		return nil
 	}, "--backup", "h2")
 	if err != nil {
 		return nil, err
@@ -100,28 +102,41 @@ func (r *run) checkpointCosts(ctx context.Context, bed *testbed.Bed) ([]cost, er
 	}}, err
 }
 
-// checkpointUsage is hamgr's CPU time and a guest's checkpoints, both per second.
+// whilePinging calls a function while the client pings a guest.
+func whilePinging(ctx context.Context, bed *testbed.Bed, g image.Guest, do func() error) error {
+	address, _, _ := strings.Cut(g.IP, "/")
+	pid, err := bed.Run(ctx, "client", `ping -q -i "$1" "$2" >/dev/null 2>&1 & echo $!`, fmt.Sprint(1.0/pingRate), address)
+	if err != nil {
+		return err
+	}
+	err = do()
+	_, stopping := bed.Run(ctx, "client", "kill "+pid)
+	return errors.Join(err, stopping)
+}
+
+// checkpointUsage adds up hamgr's CPU time and a guest's checkpoints, both per second of each turn.
 type checkpointUsage struct{ ms, checkpoints float64 }
 
-func (r *run) checkpointUsage(ctx context.Context, bed *testbed.Bed, guest, when string) (checkpointUsage, error) {
+// add measures one turn.
+func (c *checkpointUsage) add(ctx context.Context, r *run, bed *testbed.Bed, guest, when string) error {
 	before, err := countersOf(ctx, bed, guest)
 	if err != nil {
-		return checkpointUsage{}, err
+		return err
 	}
-	u, err := r.daemonUsage(ctx, bed, when, bareTime)
+	u, err := r.daemonUsage(ctx, bed, when, bareTime/pingRounds)
 	if err != nil {
-		return checkpointUsage{}, err
+		return err
 	}
 	after, err := countersOf(ctx, bed, guest)
 	if err != nil {
-		return checkpointUsage{}, err
+		return err
 	}
 	if after.generation != before.generation {
-		return checkpointUsage{}, errors.New("the guest lost its replica")
+		return errors.New("the guest lost its replica")
 	}
-	rate := float64(after.stats.Epochs-before.stats.Epochs) / after.at.Sub(before.at).Seconds()
-	r.say("    %.1f checkpoints a second", rate)
-	return checkpointUsage{10 * u.hamgr, rate}, nil
+	c.ms += 10 * u.hamgr
+	c.checkpoints += float64(after.stats.Epochs-before.stats.Epochs) / after.at.Sub(before.at).Seconds()
+	return nil
 }
 
 // idleCosts measures the daemons without a protected guest, with one, and with bareGuests more in each mode. The first
