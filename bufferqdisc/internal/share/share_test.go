@@ -1,6 +1,12 @@
 package share
 
-import "testing"
+import (
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/check"
+)
 
 func TestGuestsShareThePoolEqually(t *testing.T) {
 	p := Pool{Bytes: 120}
@@ -23,8 +29,11 @@ func TestGuestsShareThePoolEqually(t *testing.T) {
 	want(100)
 }
 
-func TestPoolHasRoomForEightFullBuffers(t *testing.T) {
-	if got := NewPool().Bytes; got < 8*128<<20 {
-		t.Errorf("got %d MiB", got>>20)
+func TestPoolIsASixteenthOfTheMemoryAndHasRoomForEightFullBuffers(t *testing.T) {
+	var host unix.Sysinfo_t
+	check.Must(t, unix.Sysinfo(&host))
+	memory := int(host.Totalram) * int(host.Unit)
+	if got, want := NewPool().Bytes>>20, max(memory/16>>20, 8*128); got != want {
+		t.Errorf("got %d MiB, want %d", got, want)
 	}
 }
