@@ -177,6 +177,10 @@ func TestLargeStageIsFreed(t *testing.T) {
 	if got := len(r.stage.chunks); got > minChunks || got < minChunks/2 {
 		t.Errorf("got %d chunks after the burst, want about %d", got, minChunks)
 	}
+	check.Must(t, commitData(r, (minChunks-1)*chunkSize, 15, 4))
+	if commitFills(t, r, 1, 5); len(r.stage.chunks) != minChunks {
+		t.Errorf("got %d chunks after a small burst, want all %d kept", len(r.stage.chunks), minChunks)
+	}
 
 	chunk := r.stage.chunks[0]
 	check.Must(t, r.Discard())
