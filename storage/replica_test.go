@@ -194,7 +194,7 @@ func TestStateWithoutEnd(t *testing.T) {
 	r, _ := newReplica(t)
 	corrupt := false
 	s, _, ended := connect(t, r, func(p []byte) []byte {
-		if corrupt && p[1] != byte(wire.TypeBegin) {
+		if corrupt {
 			p[len(p)-1] ^= 1 // of END
 		}
 		return p
