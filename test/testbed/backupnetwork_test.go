@@ -18,10 +18,10 @@ const (
 )
 
 // TestBackupHostInAnotherNetwork checks the warning about a backup host that clients cannot reach. It uses two hosts,
-// because the replica would move to a third.
+// because the replica would move to a third. The client keeps sending, because only its traffic shows which of the two
+// hosts is in the wrong network.
 func TestBackupHostInAnotherNetwork(t *testing.T) {
 	b, c := ownGuest(t, Options{Hosts: 2, Kind: lab.Stock, Config: slowHosts})
-	verdict(t, c)
 	protectedNow(t, b)
 	onHost(t, b, "h2", plugWrongPort)
 	await(t, b, "g1 is degraded", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
@@ -30,5 +30,6 @@ func TestBackupHostInAnotherNetwork(t *testing.T) {
 	awaitAlarm(t, b, alarm.Degraded)
 	onHost(t, b, "h2", plugRightPort)
 	await(t, b, "g1 is fully protected", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g.Degraded == "" })
+	verdict(t, c)
 	tell(t, b, "h1", "unprotect", "g1")
 }
