@@ -1,12 +1,15 @@
 package steer
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
+	"runtime/debug"
 	"slices"
 	"testing"
 
@@ -106,6 +109,22 @@ func TestAnnounce(t *testing.T) {
 	if na[54] != layers.ICMPv6TypeNeighborAdvertisement || !rightSum(na) ||
 		netip.AddrFrom16([16]byte(na[62:])) != addrs[1] || string(na[80:]) != string(mac(3)) {
 		t.Errorf("got %x, want a valid neighbour advertisement with the member's addresses", na)
+	}
+}
+
+func TestSendingLeavesNoSocketOpen(t *testing.T) {
+	newHost(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would close a forgotten socket.
+	sockets := func() int {
+		list, err := os.ReadFile("/proc/thread-self/net/packet")
+		must(t, err)
+		return bytes.Count(list, []byte("\n"))
+	}
+	before, addrs := sockets(), []netip.Addr{netip.MustParseAddr(shared)}
+	must(t, Ask("g0", addrs, false))
+	must(t, Announce("g0", mac(3), addrs))
+	if got := sockets() - before; got > 0 {
+		t.Errorf("got %d more packet sockets, want none", got)
 	}
 }
 

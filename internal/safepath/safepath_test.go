@@ -143,6 +143,13 @@ func TestWritingFollowsNoPlantedLink(t *testing.T) {
 	}
 }
 
+// Nobody can create a directory in /sys.
+func TestMkdirAllReportsWhyItFailed(t *testing.T) {
+	if err := MkdirAll("/sys/hamgr-test/dir", 0o700); !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) {
+		t.Errorf("got %v, want the error of mkdir", err)
+	}
+}
+
 func TestReadFileHasALimit(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	check.Must(t, os.WriteFile(path, make([]byte, 2048), 0o600))
