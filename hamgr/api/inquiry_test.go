@@ -127,8 +127,8 @@ func TestOtherHostsAreAskedAfterARefusal(t *testing.T) {
 	w.wantQuestions(8 + 8) // for the replica, and for the next one
 
 	w.only(errNoBridge, "h8", "h9")
-	if got, err := w.protect(core.Buffer); err != nil || got.Protection.Backup != "h8" {
-		t.Errorf("got the backup host %q and %v, want h8", got.Protection.Backup, err)
+	if got, err := w.protect(core.Buffer); err != nil || got.Backup != "h8" {
+		t.Errorf("got the backup host %q and %v, want h8", got.Backup, err)
 	}
 }
 
@@ -185,8 +185,8 @@ func TestTimeoutIsNoRefusal(t *testing.T) {
 	}
 
 	w.only(errTimeout, "h7") // The other hosts may still have the capacity.
-	if got, err := w.protect(core.Buffer); err != nil || got.Protection.Backup != "h7" {
-		t.Errorf("got the backup host %q and %v, want h7", got.Protection.Backup, err)
+	if got, err := w.protect(core.Buffer); err != nil || got.Backup != "h7" {
+		t.Errorf("got the backup host %q and %v, want h7", got.Backup, err)
 	}
 }
 

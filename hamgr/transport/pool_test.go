@@ -91,6 +91,15 @@ func (p *apiPeer) send(path string) (*http.Response, error) {
 	return conn.RoundTrip(r)
 }
 
+// try makes a request that is expected to fail.
+func (p *apiPeer) try(path string) error {
+	resp, err := p.send(path)
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
+}
+
 // call makes count requests that overlap.
 func (p *apiPeer) call(path string, count int) {
 	p.Helper()
@@ -146,7 +155,7 @@ func TestClosedConnectionsAreNotReused(t *testing.T) {
 func TestFailedRequestIsNotRepeated(t *testing.T) {
 	p := newAPIPeer(t)
 	p.call("/", 1)
-	if _, err := p.send("/abort"); err == nil || p.requests.Load() != 2 {
+	if err := p.try("/abort"); err == nil || p.requests.Load() != 2 {
 		t.Errorf("got %v after %d requests, want an error after 2", err, p.requests.Load())
 	}
 	p.want(1, 1, 0)
@@ -168,7 +177,7 @@ func TestRevokedPeerGetsNoRequest(t *testing.T) {
 	p := newAPIPeer(t)
 	p.call("/", 1)
 	p.caller.SetAdmits(func(string, string) bool { return false })
-	if _, err := p.send("/"); err == nil || !strings.Contains(err.Error(), "was removed") || p.requests.Load() != 1 {
+	if err := p.try("/"); err == nil || !strings.Contains(err.Error(), "was removed") || p.requests.Load() != 1 {
 		t.Errorf("got %v after %d requests, want a refusal after 1", err, p.requests.Load())
 	}
 }

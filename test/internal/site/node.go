@@ -155,7 +155,7 @@ func (r *role) serveControl() error {
 		_, _ = io.Copy(io.Discard, q.Body)
 		pprof.StopCPUProfile()
 	})
-	go http.Serve(ln, m) //nolint:errcheck // The listener is never closed.
+	go http.Serve(ln, m) // The listener is never closed.
 	return nil
 }
 

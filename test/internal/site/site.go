@@ -158,7 +158,7 @@ func (s *Site) serve(network, addr string, h http.Handler) error {
 	}
 	server := &http.Server{Handler: h}
 	s.servers = append(s.servers, server)
-	go server.Serve(ln) //nolint:errcheck // It returns when the server is closed.
+	go server.Serve(ln) // It returns when the server is closed.
 	return nil
 }
 

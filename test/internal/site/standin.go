@@ -63,7 +63,7 @@ func openStandIn(n *serve.Node, cfg config.Config) (*standIn, error) {
 	}
 
 	server := &api.Server{Node: cfg.Node, Cluster: s, Host: hosts.Local(s), Endpoint: s.endpoint}
-	go api.NewHTTPServer(server.Handler(), n.Log).Serve(requests) //nolint:errcheck // The listener is never closed.
+	go api.NewHTTPServer(server.Handler(), n.Log).Serve(requests) // The listener is never closed.
 	go s.acknowledge(log)
 	return s, nil
 }
