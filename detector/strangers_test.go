@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/sockets"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
@@ -198,4 +199,25 @@ func TestAllSocketsArePrepared(t *testing.T) {
 	if got, want := option(d.firstSources.strangers, unix.SO_PRIORITY), option(d.listen, unix.SO_PRIORITY); got != want {
 		t.Errorf("got priority %d for replies to strangers' probes, want %d", got, want)
 	}
+}
+
+func TestReceiveBufferGrowsWithoutPrivileges(t *testing.T) {
+	check.NeedRoot(t)
+	d, err := asuser.Get(asuser.User{UID: 65534, GID: 65534}, func() (*Detector, error) {
+		return New(Config{Self: "a", Listen: "127.0.0.1:0"})
+	})
+	check.Must(t, err)
+	defer d.closeAll()
+
+	text, err := os.ReadFile("/proc/sys/net/core/rmem_max")
+	check.Must(t, err)
+	most, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	check.Must(t, err)
+	check.Must(t, sockets.ControlConn(d.listen, func(fd int) error {
+		got, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
+		if want := 2 * min(most, receiveBuffer); got != want { // The kernel doubles the size.
+			t.Errorf("got a buffer of %d bytes, want %d", got, want)
+		}
+		return err
+	}))
 }

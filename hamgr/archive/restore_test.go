@@ -37,6 +37,13 @@ func TestRestoreCanBeRepeated(t *testing.T) {
 	wantEntries(t, to, 2)
 }
 
+func TestRestoreCreatesItsDirectory(t *testing.T) {
+	to := filepath.Join(t.TempDir(), "pool", "restored")
+	_, err := chainOf(t, newGuest().night(t, t.TempDir(), 4)).Extract(t.Context(), to, nil)
+	check.Must(t, err)
+	wantEntries(t, to, 1)
+}
+
 func TestRemoveImagesContinuesAfterAnError(t *testing.T) {
 	dir := t.TempDir()
 	images := map[string]string{"vda": dir + "/missing", "vdb": dir + "/image"}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -82,6 +83,26 @@ func TestWhichLinksAreFollowed(t *testing.T) {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
+	}
+}
+
+func TestUserFollowsItsOwnLinks(t *testing.T) {
+	t.Chdir(site(t))
+	check.Must(t, errors.Join(os.Chmod(".", 0o755), os.Symlink("root", "own"), os.Lchown("own", stranger, stranger)))
+	if err := MkdirAll("own", 0o700); !errors.Is(err, ErrPlanted) {
+		t.Errorf("got %v as root, want ErrPlanted", err)
+	}
+
+	check.Must(t, syscall.Seteuid(stranger))
+	defer func() { check.Must(t, syscall.Seteuid(0)) }()
+	if err := MkdirAll("own", 0o700); err != nil {
+		t.Errorf("got %v as the link's owner, want no error", err)
+	}
+}
+
+func TestUnreadableLinkIsAnError(t *testing.T) {
+	if _, err := new(walker).follow(workingDir, entry{fd: -1}); !errors.Is(err, unix.EBADF) {
+		t.Errorf("got %v, want the error of readlink", err)
 	}
 }
 

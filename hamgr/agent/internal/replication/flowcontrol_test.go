@@ -136,3 +136,33 @@ func TestSmallCheckpointEndsThrottling(t *testing.T) {
 		t.Error("got a guest that stays paused for a small checkpoint")
 	}
 }
+
+// Deltas have made the link appear fast, but the next pages may not compress.
+func TestPossibleBacklogPausesTheGuest(t *testing.T) {
+	for bytes, want := range map[int]bool{50 << 20: false, 200 << 20: true} {
+		f := flowControl{rate: 5e9, previous: bytes}
+		if got := f.holds(bytes, time.Second); got != want {
+			t.Errorf("%d MiB: got held = %t, want %t", bytes>>20, got, want)
+		}
+	}
+}
+
+func TestWhichPausesCountAsThrottling(t *testing.T) {
+	const budget, ran, short = 64 << 20, 10 * time.Millisecond, transferTarget / 2
+	for name, c := range map[string]struct {
+		bytes           int
+		slice, transfer time.Duration
+		want            bool
+	}{
+		"a short first pause":             {budget / 4, 0, throttleAbove, false},
+		"a long first pause":              {budget / 4, 0, throttleAbove + time.Millisecond, true},
+		"a short pause within the budget": {budget / 4, ran, short, false},
+		"a short pause beyond the budget": {budget + 1, ran, short, true},
+	} {
+		f, now := flowControl{budget: budget, slice: c.slice}, time.Unix(1e9, 0)
+		f.committed(now, c.bytes, ran, c.transfer, true)
+		if got := f.last.Equal(now); got != c.want {
+			t.Errorf("%s: got throttled = %t, want %t", name, got, c.want)
+		}
+	}
+}
