@@ -302,3 +302,24 @@ func TestSyslogSendsManyAlarmsOverOneConnection(t *testing.T) {
 		t.Errorf("got %d messages, want %d", got, len(hostFailure()))
 	}
 }
+
+func TestForecastsAreRenewed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var full atomic.Bool
+		s := newSite(t, 1, func(a *Alarms) {
+			a.Shortages = func(core.State) []core.Shortage {
+				if !full.Load() {
+					return nil
+				}
+				return []core.Shortage{{Node: "h2", Guests: []string{"web1"}}}
+			}
+		})
+		for _, want := range []string{"map[hamgr.host.room begins:1]", "map[hamgr.host.room ends:1]"} {
+			full.Store(!full.Load())
+			time.Sleep(2 * neededAfter)
+			if got := timely(t, s.take("webhook"), time.Second); got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
+		}
+	})
+}

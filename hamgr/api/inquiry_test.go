@@ -269,3 +269,21 @@ func TestInquiryUsesFreshPools(t *testing.T) {
 		t.Errorf("got the pools of %v, want those of %v once each", asked, want)
 	}
 }
+
+func TestOverlappingQuestionsAskForPoolsOnce(t *testing.T) {
+	w := newAskedWorld(t, 0)
+	q := w.nodes["h1"].server.newInquiry(w.agreed, nil)
+	var p core.Protection
+	p.Pools = map[string]uint64{"default": 1 << 30}
+	requests := 0
+	w.candidates.AskPools = func(core.Node) []core.Pool {
+		if requests++; requests == 1 {
+			q.refreshPools(p, "h2") // Another guest's question arrives before the response.
+		}
+		return nil
+	}
+	q.refreshPools(p, "h2")
+	if requests != 1 {
+		t.Errorf("got %d requests for the pools, want 1", requests)
+	}
+}

@@ -220,3 +220,19 @@ func TestCallerWhoHasLeftKeepsTheOtherConnections(t *testing.T) {
 	}
 	p.want(3, 1, 2)
 }
+
+// The HTTP client leaves the connection open if it rejects a request before sending it.
+func TestInvalidRequestDoesNotLeakItsConnection(t *testing.T) {
+	p := newAPIPeer(t)
+	p.call("/", 1)
+	conn, err := p.caller.ConnectAPI(t.Context(), p.addr)
+	check.Must(t, err)
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://hamgr/", http.NoBody)
+	check.Must(t, err)
+	r.Header.Set("User-Agent", "two\nlines")
+	if resp, err := conn.RoundTrip(r); err == nil {
+		resp.Body.Close()
+		t.Fatal("got a response to an invalid request, want an error")
+	}
+	p.want(1, 1, 0)
+}

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -9,8 +11,11 @@ import (
 	"regexp"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 	_ "time/tzdata"
+
+	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -160,4 +165,19 @@ func TestPeriodsFollowTheWallClock(t *testing.T) {
 	if got := periodStart(noon, 12*time.Hour); !got.After(midnight) {
 		t.Errorf("the run at %v belongs to the period of %v, so it skips every guest", noon, got)
 	}
+}
+
+func TestWaitingForATurnDoesNotSpin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		cmd, began := &cobra.Command{}, time.Now()
+		cmd.SetContext(ctx)
+		r := &backupRun{job: &backupJob{}, cmd: cmd, queue: []*queuedGuest{{name: "web1"}}, due: began.Add(time.Hour)}
+		var got error
+		r.work(func(o backupOutcome) { got = o.err }) // Simulated time passes only while this sleeps.
+		if !errors.Is(got, context.DeadlineExceeded) || time.Since(began) != time.Minute {
+			t.Errorf("got %v after %v, want the interruption after a minute", got, time.Since(began))
+		}
+	})
 }

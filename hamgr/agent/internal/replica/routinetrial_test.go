@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
@@ -55,4 +56,26 @@ func TestInterruptedTrialLoadBacksOff(t *testing.T) {
 			t.Errorf("attempt %d: got a delay of %v, and %v for another guest; want %v", i, got, other, step.want)
 		}
 	}
+}
+
+// syncingCluster has a guest that is always syncing to h1.
+type syncingCluster struct{ node.Cluster }
+
+func (syncingCluster) State() core.State {
+	var p core.Protection
+	p.Backup, p.Phase = "h1", core.Syncing
+	return core.State{Protections: map[string]core.Protection{"g2": p}}
+}
+
+func TestRoutineTrialLoadWaitsWhileAnotherGuestSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const session = time.Hour + time.Second
+		stream, cancel := context.WithTimeout(t.Context(), session)
+		defer cancel()
+		n := &node.Node{Config: node.Config{Name: "h1"}, Cluster: syncingCluster{}}
+		r, began := &replica{host: &Host{}, node: n, ctx: t.Context(), stream: stream}, time.Now()
+		if err := r.runRoutineTrialLoad(); err != nil || time.Since(began) != session {
+			t.Errorf("got %v after %v, want nil when the session ends after %v", err, time.Since(began), session)
+		}
+	})
 }

@@ -1,0 +1,43 @@
+package alarm
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/config"
+)
+
+func TestSenderWithholdsMisleadingNotices(t *testing.T) {
+	down := Notice{Type: HostDown, Stage: Begins, Guest: "web1", Host: "h1"}.identified()
+	recovered := Notice{Type: Solo, Stage: Ends, Guest: "web1", Host: "h1"}.identified()
+	neighbor := Notice{Type: Solo, Stage: Begins, Guest: "web2", Host: "h1"}.identified()
+	for name, c := range map[string]struct {
+		receiver string
+		notice   Notice
+		lasting  []Notice
+		want     bool
+	}{
+		"the host is down":             {"masakari", down, []Notice{down}, true},
+		"the host is back":             {"masakari", down, nil, false},
+		"the last guest has recovered": {"vitrage", recovered, nil, true},
+		"another guest is affected":    {"vitrage", recovered, []Notice{neighbor}, false},
+		"the format lacks the alarm":   {"masakari", neighbor, []Notice{neighbor}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSender(destination{Receiver: config.Receiver{Type: c.receiver}}, slog.New(slog.DiscardHandler))
+			var sent atomic.Bool
+			s.transport = func(context.Context, ...Notice) error { sent.Store(true); return nil }
+			s.lasting = func() []Notice { return c.lasting }
+			s.add(c.notice)
+			go s.run(t.Context())
+			time.Sleep(time.Minute)
+			if left := len(s.queue.waiting()); sent.Load() != c.want || left > 0 {
+				t.Errorf("%s: sent: %t with %d notices left, want %t with none", name, sent.Load(), left, c.want)
+			}
+		})
+	}
+}
