@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // The protection no longer names this host, but its job has yet to end the copy here.
@@ -30,9 +31,9 @@ func TestLeftoversAreAdoptedOnlyAtTheStartAndAfterARestore(t *testing.T) {
 			restored uint64
 			want     bool
 		}{{"first", 0, true}, {"second", 0, false}, {"restored", 3, true}, {"later", 3, false}} {
-			states <- core.State{
+			check.Send(t, states, core.State{
 				Index: uint64(i + 1), RestoredIndex: step.restored, Ended: map[string]core.Ended{step.guest: {Primary: "h1"}},
-			}
+			}, "the agent reads the state")
 			synctest.Wait()
 			if got := a.local.HasLeftover(step.guest); got != step.want {
 				t.Errorf("the %s state: got a leftover: %t, want %t", step.guest, got, step.want)
