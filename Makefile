@@ -160,7 +160,7 @@ lint: deps ## lint code changed since the baseline release, check the Go API, an
 	  { echo "this clone lacks the released commit: all findings are shown, and none counts"; new=--issues-exit-code=0; }; \
 	GOFLAGS= $(GO) run $(LINTER) run $$new ./...
 	$(GO) run ./test/surface -apidiff
-	$(GO) test -race $(PURE)
+	$(GO) test -race -timeout $(LIMIT) $(PURE)
 
 deps: ## install the build dependencies (gcc, pkg-config, libvirt-dev)
 	@$(INSTALL) build
