@@ -105,7 +105,7 @@ func (s *sender) shared(n Notice) bool {
 func (s *sender) tell(ctx context.Context, list ...Notice) { s.tellSince(ctx, time.Now(), list) }
 
 // tellSince splits notices that the receiver does not take together, so that one failure cannot lose them all. Only a
-// single notice gets the sender's patience anew, because later alarms wait meanwhile.
+// single notice gets a new retry period, because later alarms wait meanwhile.
 func (s *sender) tellSince(ctx context.Context, began time.Time, list []Notice) {
 	if len(list) == 1 {
 		began = time.Now()

@@ -164,7 +164,7 @@ func TestWritingFollowsNoPlantedLink(t *testing.T) {
 	}
 }
 
-// Nobody can create a directory in /sys.
+// Even root cannot create a directory in /sys.
 func TestMkdirAllReportsWhyItFailed(t *testing.T) {
 	if err := MkdirAll("/sys/hamgr-test/dir", 0o700); !errors.Is(err, fs.ErrPermission) && !errors.Is(err, unix.EROFS) {
 		t.Errorf("got %v, want the error of mkdir", err)
