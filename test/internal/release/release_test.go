@@ -9,12 +9,12 @@ import (
 
 func TestManualNamesTheNewestRelease(t *testing.T) {
 	changelog := readPage(t, "CHANGELOG.md")
-	row := regexp.MustCompile("(?m)^\\| ([0-9.]+) \\| `([0-9a-f]{8,})` \\|$").FindStringSubmatch(changelog)
-	if row == nil || !strings.HasPrefix(Newest, row[2]) {
-		t.Fatalf("got %q as the first release in the changelog's table, want the commit %s", row, Newest)
+	named := regexp.MustCompile("previous release, ([0-9.]+) \\(commit `([0-9a-f]{8,})`\\)").FindStringSubmatch(changelog)
+	if named == nil || !strings.HasPrefix(Newest, named[2]) {
+		t.Fatalf("got %q as the release to which the changelog offers a downgrade, want the commit %s", named, Newest)
 	}
 
-	version := row[1]
+	version := named[1]
 	if !strings.Contains(changelog, "\n## "+version+" (") {
 		t.Errorf("the changelog has no section for %s", version)
 	}
