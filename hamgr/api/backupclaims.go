@@ -106,7 +106,7 @@ func (s *Server) claimBackups(r *http.Request, q apiv1.BackupShareRequest) (any,
 		turn := c.turn(p, q.BackupClaimRequest)
 		switch held := p.Backups.Claim; {
 		case !turn.Granted:
-		case !q.End && held.Running && held.Node == q.Node && held.Run.Equal(q.Run):
+		case !q.End && held.Node == q.Node && held.Run.Equal(q.Run):
 			kept = append(kept, name)
 		case !q.End && commits == maxNewClaims:
 			again = time.Second

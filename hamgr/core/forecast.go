@@ -123,7 +123,7 @@ func IfHostsDie(s State, v View) []HostDeath {
 			guests = all
 		}
 		for _, domain := range guests {
-			if p := s.Protections[domain]; p.Primary == n || p.Backup == n || p.Phase != Off {
+			if p := s.Protections[domain]; p.Primary == n || p.Phase != Off {
 				d := f.forGuest(domain)
 				host.Guests = append(host.Guests, GuestDeath{domain, d.Outcome, d.Backup, d.Survives})
 			}

@@ -38,12 +38,9 @@ func restoreState(s *State, c Command) (Event, error) {
 	next.Protections, next.Definitions = map[string]Protection{}, map[string]string{}
 	byUUID := map[string]string{}
 	for _, p := range r.Protections {
-		rivals := State{Nodes: s.Nodes, Protections: map[string]Protection{}} // checkOrder would examine all guests
-		for _, name := range [...]string{p.Domain, byUUID[p.UUID]} {
-			if other, known := next.Protections[name]; known {
-				rivals.Protections[name] = other
-			}
-		}
+		// checkOrder would examine all guests, but only these two can conflict with p. A zero value conflicts with nothing.
+		sameName, sameUUID := next.Protections[p.Domain], next.Protections[byUUID[p.UUID]]
+		rivals := State{Nodes: s.Nodes, Protections: map[string]Protection{sameName.Domain: sameName, sameUUID.Domain: sameUUID}}
 		byUUID[p.UUID] = p.Domain
 		if err := checkOrder(rivals, p); err != nil { // validates the protection policy
 			return Event{}, err
