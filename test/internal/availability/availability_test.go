@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -24,10 +25,36 @@ var events = map[Kind][]string{
 	},
 }
 
+// departures names the fault that sets a row's deadline for leaving, and the text that follows that deadline.
+var departures = map[string]struct{ fault, restartMode string }{
+	"The primary's disk dies":                    {"disk-dies-replaced", ""},
+	"The primary's disk hangs":                   {"disk-hangs", ", or 115 s in `restart` mode"},
+	"The primary loses only the guests' network": {"port-silent", ", or 60 s in `restart` mode"},
+}
+
+// departure returns what the manual adds to the last cell of a row.
+func departure(t *testing.T, row string) string {
+	t.Helper()
+	d, ok := departures[row]
+	if !ok {
+		return ""
+	}
+	faults, err := catalogue.ForTests()
+	check.Must(t, err)
+	for _, f := range faults {
+		if f.Name == d.fault {
+			return fmt.Sprintf("; leaves within %g s%s", f.Leave.Seconds(), d.restartMode)
+		}
+	}
+	t.Fatalf("the catalogue has no fault %s", d.fault)
+	return ""
+}
+
 // cells returns the last two cells of the kind's rows in the manual.
 func (k Kind) cells() string {
 	recovery := map[Recovery]string{
-		Stay: "No", KeepMemory: "Not in `restart` mode", FailOver: "Yes", Reboot: "Yes, or reboot",
+		Stay: "Stays on its host", KeepMemory: "Changes hosts, except in `restart` mode", FailOver: "Changes hosts",
+		Reboot: "Reboots in either mode",
 	}
 	outage := func(l Limit) string {
 		if l.PlusDuration {
@@ -43,7 +70,7 @@ func (k Kind) cells() string {
 	}
 
 	buffer, restart := For(core.Buffer, k), For(core.ModeRestart, k)
-	return fmt.Sprintf("| %s | %s |",
+	return fmt.Sprintf("| %s | %s",
 		cell(recovery[buffer.Recovery], recovery[restart.Recovery]), cell(outage(buffer), outage(restart)))
 }
 
@@ -67,8 +94,9 @@ func TestManualListsTheLimits(t *testing.T) {
 		wantRows += len(names)
 		for _, name := range names {
 			_, rest, _ := strings.Cut(section, "\n| "+name+" |")
-			if row, _, _ := strings.Cut(rest, "\n"); !strings.HasSuffix(row, kind.cells()) {
-				t.Errorf("docs/failures.md needs a row for %q that ends with %q", name, kind.cells())
+			want := kind.cells() + departure(t, name) + " |"
+			if row, _, _ := strings.Cut(rest, "\n"); !strings.HasSuffix(row, want) {
+				t.Errorf("docs/failures.md needs a row for %q that ends with %q", name, want)
 			}
 		}
 	}
