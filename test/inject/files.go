@@ -2,11 +2,11 @@ package inject
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
+	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -38,56 +38,12 @@ var fileCalls = map[int32]struct {
 // Files runs do, and asks decide about each of its calls on dir or below it. The call fails unless the answer is 0. The
 // calls of other goroutines are not intercepted, and do must not start a process.
 func Files(dir string, decide func(Call) unix.Errno, do func()) error {
-	listeners, failed := make(chan Listener), make(chan error)
-	var running sync.WaitGroup // Serve waits for the thread too, but the race detector does not know that.
-	running.Add(1)
-	go onOwnThread(func() {
-		defer running.Done()
-		l, err := Install(fileFilter())
-		if err != nil {
-			failed <- fmt.Errorf("install the seccomp filter: %w", err)
-			return
+	return Calls(slices.Collect(maps.Keys(fileCalls)), func(n Notification) unix.Errno {
+		if rest, ok := strings.CutPrefix(pathOf(n)+"/", dir+"/"); ok {
+			return decide(Call{fileCalls[n.Call].name, filepath.Clean(rest)})
 		}
-		listeners <- l
-		do()
-	})
-	select {
-	case err := <-failed:
-		return err
-	case l := <-listeners:
-		defer running.Wait()
-		defer unix.Close(int(l))
-		return l.Serve(func(n Notification) {
-			var errno unix.Errno
-			if rest, ok := strings.CutPrefix(pathOf(n)+"/", dir+"/"); ok {
-				errno = decide(Call{fileCalls[n.Call].name, filepath.Clean(rest)})
-			}
-			l.Answer(n, errno)
-		})
-	}
-}
-
-// onOwnThread runs do on a thread that ends with the goroutine, so that no other code inherits its filter.
-func onOwnThread(do func()) {
-	runtime.LockOSThread()
-	if unix.Gettid() != os.Getpid() {
-		do()
-		return
-	}
-	defer runtime.UnlockOSThread() // The main thread never ends. While it is locked, the next goroutine gets another.
-	started := make(chan struct{})
-	go onOwnThread(func() { close(started); do() })
-	<-started
-}
-
-func fileFilter() []unix.SockFilter {
-	program := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // This loads the number of the call.
-	for call := range fileCalls {
-		program = append(program,
-			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: uint32(call), Jf: 1},
-			unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_USER_NOTIF})
-	}
-	return append(program, unix.SockFilter{Code: unix.BPF_RET, K: unix.SECCOMP_RET_ALLOW})
+		return 0
+	}, do)
 }
 
 // pathOf returns the file of a call, or "" if its descriptor is not open.
