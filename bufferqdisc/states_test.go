@@ -243,3 +243,24 @@ func TestPortsFollowTheGuestsShare(t *testing.T) {
 	commit(t, b)
 	want("SetLimit 600 a", "SetLimit 600 b")
 }
+
+func TestFailedSetupRemovesItsPortsAndClosesItsSockets(t *testing.T) {
+	h, err := rtnl.Open()
+	must(t, err)
+	defer h.Close()
+	calls, fail := new([]string), "Remove a"
+	const noDescriptor = -1
+	_, err = newBuffer(h, share.NewPool().Join(1), "fake", []string{"a", "b"}, func(tap string, _ int) (port, error) {
+		return &fakePort{name: tap, calls: calls, fail: &fail, notice: noDescriptor}, nil
+	})
+
+	if !errors.Is(err, unix.EBADF) || !errors.Is(err, errFake) {
+		t.Errorf("got %v, want the cause and the failed removal", err)
+	}
+	if want := []string{"Remove a", "Remove b"}; !slices.Equal(*calls, want) {
+		t.Errorf("got the calls %q, want %q", *calls, want)
+	}
+	if sockets, _ := h.GetSocketReceiveBufferSize(); len(sockets) > 0 {
+		t.Errorf("got %d open netlink sockets, want none", len(sockets))
+	}
+}

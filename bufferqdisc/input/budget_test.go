@@ -178,3 +178,21 @@ func TestHostBudgetLastsAsLongAsItsGuests(t *testing.T) {
 		t.Error("the host's budget is still open without guests")
 	}
 }
+
+func TestMirrorThatCopiesNothingLeavesTheHostsRateAlone(t *testing.T) {
+	l := newLab(t, 1, false)
+	k := l.keep(RecorderConfig{})
+	host := &k.budget.host.Get().limit[direct]
+	host.setRate(1e6)
+	before := host.price.Load()
+
+	m, err := NewMirror(MirrorConfig{Name: "guest", Taps: l.primary.taps()})
+	must(t, err)
+	if got := m.Stats(); got != (MirrorStats{}) {
+		t.Errorf("got %+v, want no counts", got)
+	}
+	must(t, m.Close())
+	if got := host.price.Load(); got != before {
+		t.Errorf("got the price %d, want %d", got, before)
+	}
+}

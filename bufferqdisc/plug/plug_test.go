@@ -6,6 +6,9 @@ import (
 	"errors"
 	"os"
 	"testing"
+
+	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // TestMessage spells out one message as rtnetlink(7) and pkt_sched.h lay it out.
@@ -42,6 +45,14 @@ func TestMessage(t *testing.T) {
 		if !bytes.Equal(got, want) {
 			t.Errorf("%+v:\n% x, want\n% x", c.o, got, want)
 		}
+	}
+}
+
+func TestRefusedLimitIsReportedAndKeptForARepair(t *testing.T) {
+	refusing := &rtnl.Handle{Try: func(func() error) error { return inject.Err }}
+	p := Port{ifb: &ifb{kernel: refusing, limit: 2000}}
+	if err := p.SetLimit(1000); !errors.Is(err, inject.Err) || p.ifb.limit != 1000 {
+		t.Errorf("got %v and a limit of %d, want the kernel's error and 1000", err, p.ifb.limit)
 	}
 }
 

@@ -133,3 +133,17 @@ func TestStop(t *testing.T) {
 		t.Errorf("%+v, %v", s, err)
 	}
 }
+
+func TestSmallerLimitDropsOnlyNewPackets(t *testing.T) {
+	n, p := newNetwork(t)
+	must(t, p.Hold())
+	n.send(1, 2)
+	must(t, p.SetLimit(1))
+	n.send(3)
+	if s, err := p.Stats(); err != nil || s.HeldPackets != 2 || s.Dropped != 1 {
+		t.Errorf("got %+v (%v), want 2 held packets and 1 dropped", s, err)
+	}
+	must(t, p.Open())
+	n.send(4)
+	n.want(1, 2, 4)
+}

@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/internal/bpf"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // built returns a frame whose construction cannot fail.
@@ -123,9 +124,32 @@ func TestSendingLeavesNoSocketOpen(t *testing.T) {
 	before, addrs := sockets(), []netip.Addr{netip.MustParseAddr(shared)}
 	must(t, Ask("g0", addrs, false))
 	must(t, Announce("g0", mac(3), addrs))
+	must(t, AnnounceAt(byName(t, "g0").Attrs().Index, mac(3), addrs))
 	if got := sockets() - before; got > 0 {
 		t.Errorf("got %d more packet sockets, want none", got)
 	}
+}
+
+func TestFailuresToSendAreReported(t *testing.T) {
+	h, addrs := newHost(t), []netip.Addr{netip.MustParseAddr(shared)}
+	want := func(what string, got error, cause unix.Errno) {
+		t.Helper()
+		if !errors.Is(got, cause) {
+			t.Errorf("%s: got %v, want %v", what, got, cause)
+		}
+	}
+
+	const missing = 1000
+	want("a missing device", AnnounceAt(missing, mac(3), addrs), unix.ENODEV)
+	must(t, inject.Calls([]int32{unix.SYS_SOCKET}, func(n inject.Notification) unix.Errno {
+		return map[uint64]unix.Errno{unix.AF_PACKET: unix.EPERM}[n.Args[0]]
+	}, func() {
+		h.Enter()
+		want("no packet socket", Ask("g0", addrs, false), unix.EPERM)
+	}))
+	must(t, netlink.LinkSetDown(h.Link("g0")))
+	want("a query at a device that is down", Ask("g0", addrs, false), unix.ENETDOWN)
+	want("an announcement at a device that is down", AnnounceAt(h.Link("g0").Attrs().Index, mac(3), addrs), unix.ENETDOWN)
 }
 
 // TestAsk checks that a hidden guest is asked whether it has an address, and that only its host receives the answer.

@@ -21,10 +21,12 @@ type Pool struct {
 }
 
 // NewPool returns a pool whose size suits this host.
-func NewPool() *Pool {
+func NewPool() *Pool { return &Pool{Bytes: max(hostMemory()/memoryShare, minPool)} }
+
+func hostMemory() int {
 	var host unix.Sysinfo_t
 	_ = unix.Sysinfo(&host) // It fails only for a bad pointer.
-	return &Pool{Bytes: max(int(host.Totalram/memoryShare)*int(host.Unit), minPool)}
+	return int(host.Totalram) * int(host.Unit)
 }
 
 // Share is one guest's part of a pool. It is safe for concurrent use.

@@ -33,6 +33,9 @@ func TestPoolIsASixteenthOfTheMemoryAndHasRoomForEightFullBuffers(t *testing.T) 
 	var host unix.Sysinfo_t
 	check.Must(t, unix.Sysinfo(&host))
 	memory := int(host.Totalram) * int(host.Unit)
+	if got := hostMemory(); got != memory {
+		t.Errorf("got %d bytes of memory, want %d", got, memory)
+	}
 	if got, want := NewPool().Bytes>>20, max(memory/16>>20, 8*128); got != want {
 		t.Errorf("got %d MiB, want %d", got, want)
 	}
