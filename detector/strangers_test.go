@@ -15,10 +15,11 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/qos"
 	"github.com/hamgr/hamgr/internal/sockets"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // unstarted returns a detector whose sockets nobody reads.
@@ -182,42 +183,84 @@ func TestAllSocketsArePrepared(t *testing.T) {
 		t.Errorf("got %d prepared sockets, want two for each path", prepared)
 	}
 
-	option := func(conn *net.UDPConn, name int) (value int) {
-		check.Must(t, sockets.ControlConn(conn, func(fd int) (err error) {
-			value, err = unix.GetsockoptInt(fd, unix.SOL_SOCKET, name)
-			return err
-		}))
-		return value
-	}
-	text, err := os.ReadFile("/proc/sys/net/core/rmem_max")
-	check.Must(t, err)
-	most, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	check.Must(t, err)
-	if got, want := option(d.listen, unix.SO_RCVBUF), min(most, receiveBuffer); got < want {
-		t.Errorf("got a buffer of %d bytes, want at least %d", got, want)
-	}
-	if got, want := option(d.firstSources.strangers, unix.SO_PRIORITY), option(d.listen, unix.SO_PRIORITY); got != want {
-		t.Errorf("got priority %d for replies to strangers' probes, want %d", got, want)
+	for _, conn := range []*net.UDPConn{d.listen, d.firstSources.strangers} {
+		if got := socketOption(t, conn, unix.SO_PRIORITY); got != qos.Heartbeat.Priority {
+			t.Errorf("got priority %d for replies to probes, want %d", got, qos.Heartbeat.Priority)
+		}
 	}
 }
 
-func TestReceiveBufferGrowsWithoutPrivileges(t *testing.T) {
-	check.NeedRoot(t)
-	d, err := asuser.Get(asuser.User{UID: 65534, GID: 65534}, func() (*Detector, error) {
-		return New(Config{Self: "a", Listen: "127.0.0.1:0"})
-	})
-	check.Must(t, err)
-	defer d.closeAll()
+func socketOption(t *testing.T, conn *net.UDPConn, name int) (value int) {
+	t.Helper()
+	check.Must(t, sockets.ControlConn(conn, func(fd int) (err error) {
+		value, err = unix.GetsockoptInt(fd, unix.SOL_SOCKET, name)
+		return err
+	}))
+	return value
+}
 
+func TestReceiveBufferIsAsLargeAsPermitted(t *testing.T) {
+	check.NeedRoot(t)
 	text, err := os.ReadFile("/proc/sys/net/core/rmem_max")
 	check.Must(t, err)
 	most, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	check.Must(t, err)
-	check.Must(t, sockets.ControlConn(d.listen, func(fd int) error {
-		got, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
-		if want := 2 * min(most, receiveBuffer); got != want { // The kernel doubles the size.
-			t.Errorf("got a buffer of %d bytes, want %d", got, want)
+
+	for privileged, want := range map[bool]int{true: receiveBuffer, false: min(most, receiveBuffer)} {
+		var d *Detector
+		limited := false // by rmem_max, which is too large to show that on some machines
+		check.Must(t, inject.Calls([]int32{unix.SYS_SETSOCKOPT}, func(n inject.Notification) unix.Errno {
+			limited = limited || n.SetsOption(unix.SO_RCVBUF)
+			if n.SetsOption(unix.SO_RCVBUFFORCE) && !privileged {
+				return unix.EPERM
+			}
+			return 0
+		}, func() { d, err = New(Config{Self: "a", Listen: "127.0.0.1:0"}) }))
+		check.Must(t, err)
+		t.Cleanup(d.closeAll)
+
+		got := socketOption(t, d.listen, unix.SO_RCVBUF) / 2 // The kernel doubles the size.
+		if got != want || limited == privileged {
+			t.Errorf("privileged: %t; got %d bytes, limited: %t, want %d", privileged, got, limited, want)
 		}
-		return err
-	}))
+	}
+}
+
+func TestFilterIsReplacedOnlyWhenItsAddressesChange(t *testing.T) {
+	peers, err := new(Config).listen("127.0.0.1:0")
+	check.Must(t, err)
+	defer peers.Close()
+	f := new(Config).newSourceFilter(peers)
+	defer f.strangers.Close()
+	set := func(addrs map[string]string) func() { return func() { f.setPeers(addrs) } }
+	observe := func(peer string) func() { return func() { f.observe(peer, netip.MustParseAddr("0.0.0.1")) } }
+
+	two := map[string]string{"b": "0.0.0.2:9", "c": "0.0.0.3:9"}
+	for _, c := range []struct {
+		what     string
+		do       func()
+		want     []uint32
+		replaces bool
+	}{
+		{"no peers yet", set(nil), nil, true},
+		{"two peers join", set(two), []uint32{2, 3}, true},
+		{"they swap addresses", set(map[string]string{"b": two["c"], "c": two["b"]}), []uint32{2, 3}, false},
+		{"they swap back", set(two), []uint32{2, 3}, false},
+		{"a stranger is heard", observe("d"), []uint32{2, 3}, false},
+		{"b is heard elsewhere", observe("b"), []uint32{1, 2, 3}, true},
+		{"b stays", set(map[string]string{"b": two["b"], "c": ""}), []uint32{1, 2}, true},
+		{"b moves", set(map[string]string{"b": "0.0.0.4:9", "c": ""}), []uint32{4}, true},
+		{"c has no address, but is heard", observe("c"), []uint32{1, 4}, true},
+		{"c leaves", set(map[string]string{"b": "0.0.0.4:9"}), []uint32{4}, true},
+		{"c returns", set(map[string]string{"b": "0.0.0.4:9", "c": ""}), []uint32{4}, false},
+	} {
+		replaced := false
+		check.Must(t, inject.Calls([]int32{unix.SYS_SETSOCKOPT}, func(n inject.Notification) unix.Errno {
+			replaced = replaced || n.SetsOption(unix.SO_ATTACH_REUSEPORT_CBPF)
+			return 0
+		}, c.do))
+		if !slices.Equal(f.installed, c.want) || replaced != c.replaces {
+			t.Errorf("%s: got the keys %v, replaced: %t, want %v and %t", c.what, f.installed, replaced, c.want, c.replaces)
+		}
+	}
 }
