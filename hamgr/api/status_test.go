@@ -173,6 +173,7 @@ func TestMetrics(t *testing.T) {
 				Batching: &apiv1.StepStats{Count: 1}, Saving: &apiv1.StepStats{Count: 2}, Commit: &apiv1.StepStats{Count: 3},
 				Stopping: &apiv1.StepStats{Count: 5, TotalMS: 30, Buckets: map[float64]uint64{.005: 4}},
 			}},
+			"web4": {InputDropped: 1, InputMissing: 2, InputOverBudget: 4},
 		}
 	}
 	w.nodes["h1"].server.DiskDir = t.TempDir()
@@ -196,6 +197,7 @@ func TestMetrics(t *testing.T) {
 		`hamgr_checkpoint_step_seconds_count{domain="web3",step="commit"} 3`,
 		`hamgr_checkpoint_step_seconds_sum{domain="web3",step="stopping"} 0.03`,
 		`hamgr_checkpoint_step_seconds_bucket{domain="web3",step="stopping",le="0.005"} 4`,
+		`hamgr_input_lost_copies_total{domain="web4"} 7`,
 		"hamgr_managers 2", "hamgr_managers_alive 1", `hamgr_node_drained{node="h9"} 0`, `hamgr_replica_disk_bytes{domain="web2"} 4096`,
 		`hamgr_stopped_ratio{domain="web1"} 0.25`, `hamgr_output_delay_p99_seconds{domain="web1"} 0.02`, `hamgr_checkpoint_pause_p99_seconds{domain="web1"} 0.002`,
 	} {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestOnlyNoisyGuestsLoseLogLines(t *testing.T) {
@@ -61,5 +62,23 @@ func TestDaemonsLogForgetsOldGuests(t *testing.T) {
 	}
 	if got := len(b.guests); got != 2 {
 		t.Errorf("got %d accounts, want the newest 2", got)
+	}
+}
+
+// A handler must not change a record that its caller may pass to others.
+func TestCountOfOmittedLinesStaysOutOfTheCallersRecord(t *testing.T) {
+	h := withLogBudget(slog.DiscardHandler)
+	r := slog.NewRecord(time.Unix(1000, 0), slog.LevelInfo, "loop", 0)
+	for range 8 { // A record shares the memory of all attributes after the fifth with its copies.
+		r.Add("domain", "g0")
+	}
+	for range modestLogBurst + guestLogBurst + 1 {
+		check.Must(t, h.Handle(t.Context(), r))
+	}
+	r.Time = r.Time.Add(time.Hour)
+	check.Must(t, h.Handle(t.Context(), r))
+
+	if r.AddAttrs(slog.Int("more", 1)); r.NumAttrs() != 9 { // slog adds a complaint if it finds a foreign attribute.
+		t.Errorf("got %d attributes, want 9", r.NumAttrs())
 	}
 }

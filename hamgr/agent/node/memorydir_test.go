@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,7 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/safepath"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestWhichMemoryDirsAreUsed(t *testing.T) {
@@ -41,5 +44,35 @@ func TestAdmissionCountsTheAllowanceForCheckpoints(t *testing.T) {
 		if fits, lacks := n.checkReplicaFits(memory, need), n.checkReplicaFits(memory, need-1); fits != nil || lacks == nil {
 			t.Errorf("%d MiB: got %v and %v, want it to need %d MiB", memory>>20, fits, lacks, need>>20)
 		}
+	}
+}
+
+func TestNothingIsCreatedInADefaultMemoryDirThatOthersCanChange(t *testing.T) {
+	defer func(dir string) { defaultMemoryDir = dir }(defaultMemoryDir)
+	defaultMemoryDir = t.TempDir()
+	check.Must(t, os.Chmod(defaultMemoryDir, 0o777))
+	n := Node{Config: Config{MemoryDir: defaultMemoryDir}}
+	if err := n.CheckMemory(0); !errors.Is(err, safepath.ErrExposed) {
+		t.Errorf("got %v, want ErrExposed", err)
+	}
+	if entries, err := os.ReadDir(defaultMemoryDir); err != nil || len(entries) > 0 {
+		t.Errorf("got the entries %v (%v), want none", entries, err)
+	}
+}
+
+func TestOnlyAKnownLackOfMemoryRefusesAReplica(t *testing.T) {
+	n := Node{Config: Config{MemoryDir: t.TempDir()}}
+	for _, memory := range []uint64{1 << 60, math.MaxUint64/9*8 + 1<<10} { // With its allowance, the latter overflows.
+		err := n.CheckMemory(memory)
+		if refusal, ok := errors.AsType[*wire.RefusedError](err); !ok || refusal.Code != wire.CodeNoMemory {
+			t.Errorf("%d bytes: got %v, want a refusal for lack of memory", memory, err)
+		}
+	}
+
+	var err error
+	check.Must(t, inject.Files("/proc/meminfo", func(inject.Call) unix.Errno { return unix.EMFILE },
+		func() { err = n.CheckMemory(1) }))
+	if !errors.Is(err, unix.EMFILE) {
+		t.Errorf("got %v, want the error of reading the free memory", err)
 	}
 }
