@@ -96,3 +96,65 @@ func TestFollowedGuestIsCollectedOnlyWhenItMayHaveChanged(t *testing.T) {
 		want(3)
 	})
 }
+
+func TestGuestIsComparedWithOthersOnlyIfItMayWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		after   []string
+		manager string
+		views   int
+	}{
+		"it is independent":   {nil, "h1", 1},
+		"it has a dependency": {[]string{"g1"}, "h1", 2},
+		"h1 is not a manager": {[]string{"g1"}, "h2", 0},
+	} {
+		w := newAskedWorld(t, 2)
+		w.manage(c.manager)
+		w.setGuest("g0", func(p *core.Protection) { p.After = c.after })
+		s, views := w.nodes["h1"].server, 0
+		s.View = func() core.View { views++; return w.view() }
+		if s.guestStatus(w.agreed, "g0", true); views != c.views {
+			t.Errorf("%s: got %d views of the cluster, want %d", name, views, c.views)
+		}
+	}
+}
+
+func TestGuestShowsARemovedHostAndWhyItIsSolo(t *testing.T) {
+	w := newAskedWorld(t, 1)
+	w.must(t, core.Command{Kind: core.GoSolo, Domain: "g0", Generation: 1, Cause: "a test"})
+	for phase, reason := range map[core.Phase]string{core.Solo: "a test", core.Recovering: "stored"} {
+		w.set(func() { // The event of the restore repeats the stored reason, so the one before it says why.
+			w.agreed.Events = append(w.agreed.Events, core.Event{
+				Kind: core.Restored, Domain: "g0", Generation: w.agreed.Protections["g0"].Generation, Cause: "stored",
+			})
+		})
+		w.setGuest("g0", func(p *core.Protection) { p.Phase, p.Reason, p.Prefer = phase, "stored", "h0" })
+		got := w.nodes["h1"].server.guestStatus(w.agreed, "g0", true)
+		if got.Reason != reason || got.Prefer != "" || got.PreferRemoved != "h0" {
+			t.Errorf("%s: got %+v, want the reason %q and the removed preference h0", phase, got, reason)
+		}
+	}
+}
+
+// outOfDate is a node that has a state and a leader, but may have missed changes.
+type outOfDate struct{ *node }
+
+func (n outOfDate) LastKnown() core.State { return n.State() }
+func (outOfDate) Stale() *apiv1.Stale     { return &apiv1.Stale{Reason: "it is catching up"} }
+
+func TestOutdatedNodeTakesNoShortcut(t *testing.T) {
+	w := newAskedWorld(t, 1)
+	w.manage("h1")
+	h5 := w.nodes["h5"]
+	h5.server.Cluster = outOfDate{h5}
+	w.nodes["h1"].agent.stats = func() map[string]apiv1.Stats { return map[string]apiv1.Stats{"g0": {}} }
+	status, err := client.Get[apiv1.Status](t.Context(), w.client("h5"), "/v1/status?local")
+	if err != nil || status.Protections[0].Stats == nil {
+		t.Errorf("got %+v and %v, want the statistics from h1", status.Protections, err)
+	}
+
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+	r.SetPathValue("domain", "g0")
+	if _, _ = h5.server.followGuest(r, true)(); h5.server.looks.asked.IsZero() {
+		t.Error("the guest was not taken from the whole status")
+	}
+}

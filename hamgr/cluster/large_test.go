@@ -1,12 +1,15 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -105,4 +108,128 @@ func TestOldAnswersAreRemovedOnlyNowAndThen(t *testing.T) {
 	if _, kept := c.answers[old]; kept || c.answers[other].lasted != 2*unfitFor {
 		t.Errorf("got %v, want no old answer, and a longer pause after a recent refusal", c.answers)
 	}
+}
+
+func TestLargeEntryGetsNoDeadlineWhereThereWasNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		defer near.Close()
+		go io.Copy(io.Discard, far)
+		_, err := (&conn{Conn: near}).Write(make([]byte, 2*raft.DefaultTimeoutScale))
+		check.Must(t, err)
+	})
+}
+
+// withoutDeadlines is a connection that accepts everything but a deadline.
+type withoutDeadlines struct{ net.Conn }
+
+func (withoutDeadlines) SetDeadline(time.Time) error { return os.ErrNoDeadline }
+func (withoutDeadlines) Write(p []byte) (int, error) { return len(p), nil }
+
+func TestLargeEntryIsNotSentWithoutItsDeadline(t *testing.T) {
+	c := &conn{Conn: withoutDeadlines{}, timeout: time.Second}
+	if _, err := c.Write(make([]byte, 2*raft.DefaultTimeoutScale)); !errors.Is(err, os.ErrNoDeadline) {
+		t.Errorf("got %v, want the error of the deadline", err)
+	}
+}
+
+func TestReplayStopsAtAGapUnlessItIsTolerated(t *testing.T) {
+	logs := raft.NewInmemStore()
+	for _, index := range []uint64{1, 3} {
+		name := fmt.Sprint("h", index)
+		data, err := encodeEntry(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: name, ID: name, Addr: name}})
+		check.Must(t, err)
+		check.Must(t, logs.StoreLog(&raft.Log{Index: index, Data: data}))
+	}
+	for tolerated, hosts := range map[error]int{nil: 1, raft.ErrLogNotFound: 2} {
+		m := newMachine(func(uint64, core.Event) {})
+		err := m.replay(logs, 1, 3, tolerated)
+		if got := len(m.state.Load().Nodes); got != hosts || errors.Is(err, raft.ErrLogNotFound) != (tolerated == nil) {
+			t.Errorf("tolerating %v: got %d hosts and %v, want %d", tolerated, got, err, hosts)
+		}
+	}
+}
+
+// countedLog counts the reads of entries, and fails them with err.
+type countedLog struct {
+	raft.LogStore
+	reads int
+	err   error
+}
+
+func (l *countedLog) GetLog(index uint64, entry *raft.Log) error {
+	l.reads++
+	return cmp.Or(l.err, l.LogStore.GetLog(index, entry))
+}
+
+func TestLastKnownStateIsReusedUnlessAReadFailed(t *testing.T) {
+	l := newLab(t, noTimeouts)
+	l.ledByH1("h1", "h2", "h3")
+	l.protect("web", "h1", "h2")
+	for _, name := range []string{"h1", "h2", "h3"} {
+		l.stop(name)
+	}
+	l.start("h1")
+	h1 := l.hosts["h1"]
+	logs := &countedLog{LogStore: h1.store.logs, err: io.ErrUnexpectedEOF}
+	c := &Cluster{raft: h1.raft, machine: h1.machine, store: &store{logs: logs}}
+	if got := c.LastKnown().Protections; len(got) > 0 {
+		t.Errorf("got %v from an unreadable log", got)
+	}
+	logs.err = nil
+	for _, reads := range []bool{true, false} {
+		logs.reads = 0
+		if got := c.LastKnown().Protections; len(got) != 1 || (logs.reads > 0) != reads {
+			t.Errorf("got %v after %d reads, want the guest and reads = %t", got, logs.reads, reads)
+		}
+	}
+}
+
+func TestFailoverThatCannotBeEncodedLeavesTheLease(t *testing.T) {
+	l := newLab(t, noTimeouts)
+	l.ledByH1("h1", "h2", "h3")
+	l.protect("web", "h2", "h3")
+	l.must(core.Command{Kind: core.Synced, Domain: "web", Generation: 1})
+	h1, tooLate := l.hosts["h1"], time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)
+	err := h1.Propose(t.Context(), core.Command{Kind: core.FailOver, Domain: "web", Generation: 1, Time: tooLate})
+	if _, ok := errors.AsType[*json.MarshalerError](err); !ok || h1.manager.Voter().Withheld["h2"] {
+		t.Errorf("got %v and the withheld leases %v, want the encoder's error and none", err, h1.manager.Voter().Withheld)
+	}
+}
+
+func TestOnlyTheRegistrationOfAnOlderHostExaminesTheGuests(t *testing.T) {
+	c := &Cluster{} // It has no state that could be examined.
+	for _, cmd := range []core.Command{
+		{Kind: core.Drain, Node: &core.Node{Name: "h1"}},
+		{Kind: core.RegisterNode},
+		{Kind: core.RegisterNode, Node: &core.Node{Name: "h1", RunID: core.NewRunID("run")}},
+	} {
+		c.warnOfOlder(cmd)
+	}
+}
+
+// phraseLog notes whether a log has contained a phrase.
+type phraseLog struct {
+	phrase string
+	seen   atomic.Bool
+}
+
+func (l *phraseLog) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), l.phrase) {
+		l.seen.Store(true)
+	}
+	return len(line), nil
+}
+
+func TestLeaderLogsWhyAGuestWaits(t *testing.T) {
+	log := &phraseLog{phrase: "guest is waiting"}
+	l := newLab(t, func(c *Config) { noTimeouts(c); c.Log = log })
+	l.ledByH1("h1", "h2", "h3")
+	l.protect("web", "h2", "h3")
+	l.must(core.Command{Kind: core.Synced, Domain: "web", Generation: 1})
+	s := newSight("h1", "h2", "h3")
+	s.kill("h2")
+	s.kill("h3")
+	l.lead(s)
+	l.until("the reason is logged", log.seen.Load)
 }

@@ -239,3 +239,9 @@ func TestFileBeyondTheEarlierLimitIsRead(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestFileBeyondTheLimitIsRefusedForItsSize(t *testing.T) {
+	if _, err := Decode(make([]byte, SizeLimit+1)); err == nil || !strings.Contains(err.Error(), "exceed the limit") {
+		t.Errorf("got %v, want an error that names the limit", err)
+	}
+}

@@ -100,3 +100,29 @@ func TestWaitsAreCurrentWhileAHostIsDead(t *testing.T) {
 		t.Errorf("got the wait %q, want the leader's veto", got)
 	}
 }
+
+func TestWaitsAreCurrentWhileAGuestWaits(t *testing.T) {
+	s, cache := newSite(), &Cache{}
+	cache.Waits(s.state, s.view)
+	cache.waits.result = map[string]core.Wait{"db": {Code: core.WaitDependency}} // Such a wait can end with the time.
+	if got := cache.Waits(s.state, s.view); len(got) > 0 {
+		t.Errorf("got %v, want no wait any more", got)
+	}
+}
+
+func TestViewNeedsNoOptionalFunction(t *testing.T) {
+	s, cache := newSite(), &Cache{}
+	s.view.HostSilence, s.view.Pools, s.view.HugePagesFree = nil, nil, nil
+	s.view.MemoryFree["h3"] = 9 << 30
+	if got, want := cache.Shortages(s.state, s.view), core.Shortages(s.state, s.view); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestPoolsOfAHostAreReadOnceForAResult(t *testing.T) {
+	reads := 0
+	v := new(capacity).record(core.View{Pools: func(string) []core.Pool { reads++; return []core.Pool{{}} }})
+	if first, second := v.Pools("h1"), v.Pools("h1"); len(first) != 1 || len(second) != 1 || reads != 1 {
+		t.Errorf("got %v and %v from %d reads, want the pool twice from one", first, second, reads)
+	}
+}
