@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -35,6 +36,13 @@ type campaign struct {
 
 // begin starts the first guest and the clients' traffic, and creates a scale group of all guests.
 func begin(t *testing.T, seed uint64, guests, protected int) *campaign {
+	c := beginWithoutGroup(t, seed, guests, protected)
+	c.create()
+	return c
+}
+
+// beginWithoutGroup starts the first guest and the clients' traffic. No host tracks flows until the group is created.
+func beginWithoutGroup(t *testing.T, seed uint64, guests, protected int) *campaign {
 	if _, err := exec.LookPath("nft"); err != nil {
 		t.Skip("no nft: apt install nftables")
 	}
@@ -50,8 +58,12 @@ func begin(t *testing.T, seed uint64, guests, protected int) *campaign {
 	ctx, stop := context.WithCancel(context.Background())
 	c.stop = stop
 	go func() { c.run(ctx); close(c.done) }()
-	c.talk = c.world.talk(traffic.Load{Flows: 20, Life: life, Again: time.Second, Seed: seed})
-	c.create()
+	c.talk = sync.OnceValue(c.world.talk(traffic.Load{Flows: 20, Life: life, Again: time.Second, Seed: seed}))
+	t.Cleanup(func() { // After a failure, nothing may keep running into the next test.
+		c.talk()
+		c.stop()
+		check.Receive(c, c.done, "the care of the members ends")
+	})
 	return c
 }
 

@@ -1,11 +1,14 @@
 package scale
 
 import (
+	"errors"
 	"net"
 	"testing"
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc/steer"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/traffic"
 )
 
 // TestReplace replaces a guest, and cuts its host's power while it drains. Its backup host has not yet learned that one
@@ -28,6 +31,42 @@ func TestReplace(t *testing.T) {
 		return false
 	})
 	c.powerOff(c.hosts[0])
+	c.rest()
+	c.end()
+}
+
+// TestIdleConnectionSurvivesAFailover cuts the power of a draining guest's host. One of its connections has been idle
+// since before the group was created, so no host knows it.
+func TestIdleConnectionSurvivesAFailover(t *testing.T) {
+	c := beginWithoutGroup(t, 1, 2, 1)
+	var idle, busy net.Conn
+	must(t, c.client.Do(func() (err error) {
+		if idle, err = traffic.Dial("tcp", "10.2.0.2:7"); err == nil {
+			busy, err = traffic.Dial("tcp", "10.2.0.2:7")
+		}
+		return err
+	}))
+	echo := func(conn net.Conn) {
+		t.Helper()
+		must(t, conn.SetDeadline(time.Now().Add(patience)))
+		_, err := conn.Write([]byte{1})
+		must(t, err)
+		_, err = conn.Read(make([]byte, 1))
+		must(t, err)
+	}
+	echo(idle)
+	c.create()
+	must(t, c.order(true, 1))
+	c.await("the old guest is protected, and drains", func() bool {
+		echo(busy) // This connection keeps the drain from ending.
+		g, _ := c.group()
+		return g.Members[0].Draining && c.managers.State().Protections["fw1"].Phase == core.Protected
+	})
+	c.told(c.hosts[0])
+	c.powerOff(c.hosts[0])
+	echo(busy)
+	echo(idle)
+	must(t, errors.Join(idle.Close(), busy.Close()))
 	c.rest()
 	c.end()
 }
