@@ -13,8 +13,8 @@ import (
 )
 
 // Restoring activates the programs of a guest that is being restored on this host. Call it before the guest receives
-// packets. Only the guest's own flows are known here so far, so mid-flow packets of unknown flows go to the slot's
-// owner instead of its previous owner. ended lists the TCP connections that have closed since the flows were imported.
+// packets. Only the guest's own flows are known here so far; afterRestore decides where the others go. ended lists the
+// TCP connections that have closed since the flows were imported.
 func (m *Members) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip.AddrPort) {
 	s := m.node.Cluster.State()
 	g, number, ok := s.MemberOf(p.UUID)
@@ -37,16 +37,16 @@ func (m *Members) Restoring(p core.Protection, nics []virt.NIC, ended [][2]netip
 			"group", g.Name, "domain", p.Domain, "err", err)
 	}
 
-	c := reconciler{Members: m, s: s, g: g.Settled(), number: number, role: active, info: virt.Info{NICs: nics}}
+	g = afterRestore(s, g, number)
+	c := reconciler{Members: m, s: s, g: g, number: number, role: active, info: virt.Info{NICs: nics}}
 	if err := c.apply(context.Background()); err != nil {
 		m.node.Log.Error("a restored member of a scale group will receive other members' flows until this is fixed",
 			"group", g.Name, "domain", p.Domain, "err", err)
 	}
 }
 
-// effectiveGroup returns the group as the member's taps must see it. After a restore, this host does not know the flows
-// that the guest received last, so unknown flows go to their slot's owner until the slots change. That applies only to
-// the visible member, because its host tracks the flows of the hidden ones.
+// effectiveGroup returns the group as the member's taps must see it. afterRestore applies from a restore until the
+// slots change, and only to the visible member, because its host tracks the flows of the hidden ones.
 func (c *reconciler) effectiveGroup() core.ScaleGroup {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,7 +57,21 @@ func (c *reconciler) effectiveGroup() core.ScaleGroup {
 	if x == nil || x.restoredSlots == nil || c.g.Heard != c.number {
 		return c.g
 	}
-	return c.g.Settled()
+	return afterRestore(c.s, c.g, c.number)
+}
+
+// afterRestore returns the group as a restored member must see it. The host of a restored guest does not know the flows
+// that the guest received last, so an unknown flow in such a guest's slot goes to that guest. A guest that has never
+// changed hosts has no such gap. Its host therefore passes an unknown flow to the slot's previous owner, which may have
+// an idle connection that no host has seen.
+func afterRestore(s core.State, g core.ScaleGroup, restored int) core.ScaleGroup {
+	g.Before = slices.Clone(g.Before)
+	for slot, owner := range g.Slots {
+		if m := g.Members[owner]; owner == restored || s.MemberNode(m) != m.Node {
+			g.Before[slot] = owner
+		}
+	}
+	return g
 }
 
 // catchUpAfterRestore imports the other members' flows once after a restore, because this host has not seen them.
