@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// watch is longer than any pause of a UDP flow in these tests.
-	watch = 3 * time.Second
+	// watch is well above any pause of a UDP flow in these tests. After a failover, a pause seems to last three seconds:
+	// one between datagrams, one for the age of the backup host's copy, and one until a lost datagram is repeated.
+	watch = 8 * time.Second
 	life  = 5 * time.Second // the duration of the longest flows
 	// patience is the time limit of each wait. It allows for a busy machine.
 	patience = 3 * time.Minute
