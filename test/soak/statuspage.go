@@ -37,7 +37,7 @@ type verdict struct {
 }
 
 func (v verdict) String() string {
-	return [...]string{"Passes in CI", "Passed on ", "Never tested", "Failed on "}[v.outcome] + v.date
+	return [...]string{"Passes in CI", "Passed on ", "No recorded run", "Failed on "}[v.outcome] + v.date
 }
 
 // and returns the verdict on two sets of jobs together, which is the worse one, or else the older one.
@@ -65,7 +65,8 @@ var (
 	testFunction  = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 	codeSpan      = regexp.MustCompile("`([^`]+)`")
 	// statusRow captures a row up to its result, and the row's subject.
-	statusRow = regexp.MustCompile(`(?m)^(\| ([^|\n]+) \|.*\| )(?:(?:Passed|Failed) on \S+|Never tested) \|$`)
+	statusRow = regexp.MustCompile(
+		`(?m)^(\| ([^|\n]+) \|.*\| )(?:(?:Passed|Failed) on \S+|No recorded run|Never tested) \|$`)
 )
 
 func readProof(root string) (proof, error) {
@@ -134,11 +135,8 @@ func readRowJobs(root string) (rowJobs, error) {
 	return rows, nil
 }
 
-// verdictOfAll judges the jobs of one row.
+// verdictOfAll judges the jobs of one row, which has at least one.
 func (p proof) verdictOfAll(names []string) (all verdict, err error) {
-	if len(names) == 0 {
-		return verdict{outcome: untested}, nil
-	}
 	for _, name := range names {
 		v, err := p.verdictOf(name)
 		if err != nil {
@@ -161,6 +159,9 @@ func (p proof) fillIn(page string, rows rowJobs) (string, error) {
 		m := statusRow.FindStringSubmatch(row)
 		start, subject := m[1], m[2]
 		delete(unused, subject)
+		if len(rows[subject]) == 0 {
+			return start + "Never tested |"
+		}
 		v, err := p.verdictOfAll(rows[subject])
 		errs = append(errs, err)
 		return start + v.String() + " |"

@@ -60,12 +60,14 @@ func TestFillIn(t *testing.T) {
 	row := func(result string) string { return "| A `flag` | Never tested | " + result + " |\n" }
 	for jobs, want := range map[string]string{
 		"":                  "Never tested",
-		"new never old":     "Never tested",
+		"new never old":     "No recorded run",
 		"quick new quick":   "Passed on 2026-01-02",
 		"new old new":       "Passed on 2025-05-06",
 		"old bad never new": "Failed on 2025-07-08",
 	} {
-		for _, before := range []string{"Never tested", "Passed on 2020-01-01", "Failed on 2020-01-01"} {
+		for _, before := range []string{
+			"Never tested", "No recorded run", "Passed on 2020-01-01", "Failed on 2020-01-01",
+		} {
 			got, err := p.fillIn(row(before), rowJobs{"A `flag`": strings.Fields(jobs)})
 			if err != nil || got != row(want) {
 				t.Errorf("%s: got %q and %v, want %q", jobs, got, err, row(want))
