@@ -28,7 +28,8 @@ func TryTuned(ctx context.Context, h *virt.Host, text string) error {
 	defer tuneTrials.Unlock()
 
 	dir := filepath.Join(h.Images.Own, "tuning")
-	if err := os.RemoveAll(dir); err != nil { // An earlier process may have left it behind.
+	err := safepath.Beside(dir, os.RemoveAll) // An earlier process may have left it behind.
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	if err := safepath.MkdirAll(dir, 0o711); err != nil { // QEMU's user must be able to traverse it.

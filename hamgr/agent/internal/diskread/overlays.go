@@ -40,12 +40,12 @@ type Overlays struct {
 func NewOverlays(ctx context.Context, n *node.Node, h wire.Hello) (o *Overlays, err error) {
 	o = &Overlays{dir: filepath.Join(n.DiskDir, RehearsalDir), reader: Reader{Node: n, Hello: h}}
 	o.ctx, o.stop = context.WithCancel(context.WithoutCancel(ctx))
+	if err := safepath.MkdirAll(n.DiskDir, 0o711); err != nil {
+		return o, err
+	}
 	// Only root can enter the directory until serve has set the mode of its socket.
 	if err := os.RemoveAll(o.dir); err != nil {
 		return o, fmt.Errorf("remove the files of an earlier rehearsal: %w", err)
-	}
-	if err := safepath.MkdirAll(n.DiskDir, 0o711); err != nil {
-		return o, err
 	}
 	if err := os.Mkdir(o.dir, 0o700); err != nil {
 		return o, err
