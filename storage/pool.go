@@ -22,8 +22,8 @@ type Pools map[string]string
 // DataOf returns the file with the data of an image: the one in a pool that path links to, or else path itself.
 // The owner of that link does not matter, because chown -R on disk_dir changes it.
 func DataOf(path string) string {
-	to, err := os.Readlink(path)
-	if err == nil && filepath.IsAbs(to) && to == filepath.Clean(to) && filepath.Ext(filepath.Dir(to)) == PoolSuffix {
+	to, _ := os.Readlink(path) // It is empty unless path is a link.
+	if filepath.IsAbs(to) && to == filepath.Clean(to) && filepath.Ext(filepath.Dir(to)) == PoolSuffix {
 		return to
 	}
 	return path

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"math"
 	"runtime"
 	"testing"
 
@@ -224,5 +225,12 @@ func TestStagingMakesNoGarbage(t *testing.T) {
 	})
 	if allocations > 0 {
 		t.Errorf("got %.0f allocations for each checkpoint, want none", allocations)
+	}
+}
+
+func TestMemoryThatTheKernelRefusesMakesACheckpointTooLarge(t *testing.T) {
+	var s stage
+	if err := s.grow(math.MaxInt); !errors.Is(err, ErrTooLarge) || s.size > 0 {
+		t.Errorf("got %v and a stage of %d bytes, want ErrTooLarge and an empty one", err, s.size)
 	}
 }

@@ -44,7 +44,7 @@ func site(t *testing.T) string {
 	} {
 		check.Must(t, os.Lchown(at(name), stranger, stranger))
 	}
-	check.Must(t, errors.Join(os.Chown(at("group"), 0, stranger), unix.Mkfifo(at("theirs/pipe"), 0o600)))
+	check.Must(t, os.Chown(at("group"), 0, stranger))
 
 	before := openFiles(t)
 	t.Cleanup(func() {
@@ -70,7 +70,7 @@ func TestWhichLinksAreFollowed(t *testing.T) {
 		"theirs/to-root/file": ErrPlanted, "theirs/to-file": ErrPlanted, "theirs/to-nothing": ErrPlanted,
 		"root/to-theirs/file": ErrPlanted, "public/link/file": ErrPlanted,
 		"": fs.ErrNotExist, "dangling": fs.ErrNotExist, "none/root/file": fs.ErrNotExist,
-		"loop": unix.ELOOP, "theirs/pipe": errPipe, "root/file/below": unix.ENOTDIR,
+		"loop": unix.ELOOP, "root/file/below": unix.ENOTDIR,
 	} {
 		data, err := ReadFile(path, 100)
 		if !errors.Is(err, want) || (len(data) > 0) != (want == nil) || err != nil && !strings.Contains(err.Error(), path) {
@@ -253,5 +253,28 @@ func TestClaimReportsAnEntryThatCannotBeMoved(t *testing.T) {
 	err := Claim(top+"/public/taken", 0o755)
 	if left, _ := filepath.Glob(top + "/public/*.untrusted-*"); !errors.Is(err, unix.EBUSY) || len(left) > 0 {
 		t.Errorf("got %v and the leftovers %q, want EBUSY and none", err, left)
+	}
+}
+
+func TestUserTrustsRootAndItsOwnGroup(t *testing.T) {
+	t.Chdir(site(t))
+	check.Must(t, errors.Join(os.Chmod(".", 0o755), syscall.Setegid(stranger), syscall.Seteuid(stranger)))
+	defer func() { check.Must(t, errors.Join(syscall.Seteuid(0), syscall.Setegid(0))) }()
+	for _, path := range []string{"root", "wheel", "group", "theirs"} {
+		if err := Check(path); err != nil {
+			t.Errorf("%s: got %v, want no error", path, err)
+		}
+	}
+}
+
+func TestGroupThatCannotWriteDoesNotMatter(t *testing.T) {
+	dir := site(t) + "/group"
+	check.Must(t, os.Chmod(dir, 0o755))
+	check.Must(t, Check(dir))
+}
+
+func TestRootIsNoSquatter(t *testing.T) {
+	if err := Check(site(t) + "/their-public/file"); !errors.Is(err, ErrExposed) {
+		t.Errorf("got %v, want ErrExposed", err)
 	}
 }

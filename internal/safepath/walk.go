@@ -174,10 +174,7 @@ func resolve(path string) (entry, error) {
 	return new(walker).walk(workingDir, path, 0)
 }
 
-// pathError gives an error the form that package os uses. It returns nil for nil.
+// pathError gives an error the form that package os uses.
 func pathError(op, path string, err error) error {
-	if err == nil {
-		return nil
-	}
 	return &fs.PathError{Op: op, Path: path, Err: err}
 }

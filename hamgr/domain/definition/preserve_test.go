@@ -1,6 +1,7 @@
 package definition
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -9,6 +10,8 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/safepath"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // TestPreserveNVRAM checks that the UEFI variables of an older copy of a guest are preserved once, unless they are
@@ -47,5 +50,19 @@ func TestPreserveNVRAM(t *testing.T) {
 				t.Errorf("%s: got %q (%v), want the original contents", path, text, err)
 			}
 		}
+	}
+}
+
+// libvirt's directory for UEFI variables belongs to QEMU's user.
+func TestVariablesAreNotPreservedThroughAPlantedLink(t *testing.T) {
+	check.NeedRoot(t)
+	secret, link := t.TempDir()+"/secret", t.TempDir()+"/g1_VARS.fd"
+	must(t, errors.Join(os.WriteFile(secret, nil, 0o600), os.Symlink(secret, link), os.Lchown(link, 65534, 65534)))
+	h := &virt.Host{Images: virt.Images{Own: t.TempDir()}, Log: slog.New(slog.DiscardHandler)}
+	d := &libvirtxml.Domain{OS: &libvirtxml.DomainOS{NVRam: &libvirtxml.DomainNVRam{NVRam: link}}}
+
+	err := PreserveNVRAM(h, d)
+	if kept, _ := filepath.Glob(link + ".*"); !errors.Is(err, safepath.ErrPlanted) || len(kept) > 0 {
+		t.Errorf("got %v and the copies %q, want ErrPlanted and none", err, kept)
 	}
 }

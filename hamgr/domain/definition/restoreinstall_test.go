@@ -1,15 +1,19 @@
 package definition
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestRestoreKeepsThePreviousState(t *testing.T) {
@@ -116,5 +120,40 @@ func TestRestoreWhileTheDefinitionChanges(t *testing.T) {
 				t.Errorf("got %v, want a refusal: %v", err, c.refused)
 			}
 		})
+	}
+}
+
+func TestRestoreCreatesTheDirectoryForVariablesUnlessALinkIsPlanted(t *testing.T) {
+	check.NeedRoot(t)
+	b, private, link := newRestoreBed(t), t.TempDir(), t.TempDir()+"/qemu"
+	must(t, errors.Join(os.Symlink(private, link), os.Lchown(link, 65534, 65534)))
+	p := b.plan()
+	p.nvramDir = link + "/nvram"
+
+	_, err := b.install(p)
+	if left, _ := os.ReadDir(private); !errors.Is(err, safepath.ErrPlanted) || len(left) > 0 {
+		t.Errorf("got %v and the files %v, want ErrPlanted and none", err, left)
+	}
+	b.wantUnchanged()
+
+	must(t, os.Lchown(link, 0, 0))
+	_, err = b.install(p)
+	if created, _ := os.ReadDir(private + "/nvram"); err != nil || len(created) != 1 {
+		t.Errorf("got %v and the files %v, want the restored variables", err, created)
+	}
+}
+
+func TestDirectoryForVariablesThatCannotBeCreatedIsReported(t *testing.T) {
+	dir, p := t.TempDir(), newRestoreBed(t).plan()
+	p.nvramDir = dir + "/nvram"
+	var err error
+	must(t, inject.Files(dir, func(c inject.Call) unix.Errno {
+		if c.Name == "mkdir" {
+			return unix.EROFS
+		}
+		return 0
+	}, func() { _, err = p.writeVariables() }))
+	if !errors.Is(err, unix.EROFS) {
+		t.Errorf("got %v, want EROFS", err)
 	}
 }

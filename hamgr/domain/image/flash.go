@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"strconv"
 	"strings"
@@ -26,6 +27,10 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 	if err := CheckResponding(ctx, h, i.Domain); err != nil {
 		return nil, err
 	}
+	return openFlash(ctx, h, h.Log, i)
+}
+
+func openFlash(ctx context.Context, h guestHost, log *slog.Logger, i virt.Info) (*io.SectionReader, error) {
 	drives, err := queryDrives(ctx, h, i.Name)
 	if err != nil {
 		return nil, err
@@ -38,7 +43,7 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 	// The firmware's code ends at 4 GiB, and the variables are directly below it.
 	f, at, err := openMemory(ctx, h, i, 1<<32-code.Image.Size-variables.Image.Size)
 	if err != nil && (variables.Image.Format == "raw" || variables.Image.Format == "file") {
-		h.Log.Info("reading the UEFI variables from their file", "domain", i.Name, "cause", err)
+		log.Info("reading the UEFI variables from their file", "domain", i.Name, "cause", err)
 		at = 0
 		f, err = safepath.Open(variables.Image.File)
 	}
@@ -50,7 +55,7 @@ func OpenFlash(ctx context.Context, h *virt.Host, i virt.Info) (*io.SectionReade
 }
 
 // openMemory opens QEMU's memory, and returns the offset of the flash at a physical address of the guest.
-func openMemory(ctx context.Context, h *virt.Host, i virt.Info, physical uint64) (f *os.File, at int64, err error) {
+func openMemory(ctx context.Context, h guestHost, i virt.Info, physical uint64) (f *os.File, at int64, err error) {
 	at, err = hostAddress(ctx, h, i.Name, physical)
 	if err != nil {
 		return nil, 0, err
@@ -61,7 +66,7 @@ func openMemory(ctx context.Context, h *virt.Host, i virt.Info, physical uint64)
 
 // hostAddress translates the guest's address of the flash into QEMU's. QEMU refuses while the guest writes to the
 // flash.
-func hostAddress(ctx context.Context, h *virt.Host, name string, physical uint64) (int64, error) {
+func hostAddress(ctx context.Context, h guestHost, name string, physical uint64) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, virt.QueryTimeout)
 	defer cancel()
 	for {

@@ -57,3 +57,22 @@ func TestCheckpointBeyondTheHostsMemoryIsRefused(t *testing.T) {
 		})
 	}
 }
+
+// They go straight into the images.
+func TestDiskWritesOfTheFirstCopyNeedNoMemory(t *testing.T) {
+	c := newCluster(t, true)
+	c.lender.Free = func() (uint64, error) { return 0, nil }
+	c.dial()
+	must(t, errors.Join(c.sendHello(), c.sendLayout()))
+
+	checkpoint, write := wire.NewCheckpoint(), wire.DiskWrite{Length: 1 << 20, Data: make([]byte, 1<<20)}
+	checkpoint.Reset(1)
+	checkpoint.SetDeviceState([]byte("devices\x00"))
+	for range diskShare>>20 + 1 {
+		must(t, c.primary.Disk(t.Context(), 1, []wire.DiskWrite{write}))
+		checkpoint.DiskWrites++
+	}
+	must(t, c.primary.Ship(t.Context(), checkpoint))
+	_, err := c.primary.WaitCommit(t.Context())
+	must(t, err)
+}

@@ -157,6 +157,7 @@ func TestWhichPausesCountAsThrottling(t *testing.T) {
 		"a short first pause":             {budget / 4, 0, throttleAbove, false},
 		"a long first pause":              {budget / 4, 0, throttleAbove + time.Millisecond, true},
 		"a short pause within the budget": {budget / 4, ran, short, false},
+		"a longer pause after a slice":    {budget / 4, ran, short + time.Millisecond, true},
 		"a short pause beyond the budget": {budget + 1, ran, short, true},
 	} {
 		f, now := flowControl{budget: budget, slice: c.slice}, time.Unix(1e9, 0)
