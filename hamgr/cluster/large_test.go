@@ -192,8 +192,12 @@ func TestFailoverThatCannotBeEncodedLeavesTheLease(t *testing.T) {
 	l.must(core.Command{Kind: core.Synced, Domain: "web", Generation: 1})
 	h1, tooLate := l.hosts["h1"], time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)
 	err := h1.Propose(t.Context(), core.Command{Kind: core.FailOver, Domain: "web", Generation: 1, Time: tooLate})
-	if _, ok := errors.AsType[*json.MarshalerError](err); !ok || h1.manager.Voter().Withheld["h2"] {
-		t.Errorf("got %v and the withheld leases %v, want the encoder's error and none", err, h1.manager.Voter().Withheld)
+	if _, ok := errors.AsType[*json.MarshalerError](err); !ok {
+		t.Errorf("got %v, want the encoder's error", err)
+	}
+	h1.manager.Confirmed(h1.raft.CurrentTerm()) // Only then does it grant leases.
+	if v := h1.Voter(); !v.Leads || v.Withheld["h2"] {
+		t.Errorf("got %+v, want a leader that grants h2 its lease", v)
 	}
 }
 
