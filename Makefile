@@ -144,9 +144,10 @@ test-unit: ## run the unit tests; needs no root and installs nothing
 	  { echo 'make test-unit needs gcc, pkg-config and libvirt-dev; install them, or run "make deps" as root'; exit 1; }
 	$(GO) test -short -vet=off $(patsubst %,./%/...,$(filter-out test,$(SOURCES)))
 
-reference: ## regenerate docs/reference from the code, and the results in docs/tested.md
+reference: ## regenerate docs/reference and the samples in docs/status.md, and the results in docs/tested.md
 	$(GO) run ./test/surface -reference
 	$(GO) run ./test/soak -page
+	$(GO) test ./cmd/internal/command/status -count=1 -run TestSamplesAreCurrent -update
 
 # The linter ignores code that is older than BASELINE, the first release. A shallow clone fetches that commit.
 # The newest release is named in test/internal/release.

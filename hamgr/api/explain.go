@@ -17,7 +17,9 @@ import (
 // the operator may just have repaired one. The hosts that would receive the next replica also start a test standby.
 func (s *Server) explain(r *http.Request, p core.Protection) (core.Explanation, error) {
 	asked := s.View().Unfit // Taken first, because answers expire while slower hosts are asked.
-	if p.Phase != core.Solo && p.Phase != core.Syncing && p.Phase != core.Protected {
+	// Every question to a candidate begins with one to the guest's host, so an unreachable host would only cause timeouts.
+	unreachable := len(s.reached(s.Cluster.State(), []string{p.Primary})) == 0
+	if unreachable || p.Phase != core.Solo && p.Phase != core.Syncing && p.Phase != core.Protected {
 		e, err := core.Explain(s.Cluster.State(), s.View(), p.Domain)
 		e.Network = s.Network.Faults()
 		return e, err

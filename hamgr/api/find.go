@@ -92,7 +92,7 @@ func (s *Server) findProtected(ctx context.Context, p core.Protection, reachable
 	advice := "run hamgr explain " + shell.Arg(p.Domain) + " for details"
 	if !reachable {
 		return info, apiv1.Failure(apiv1.CodeUnreachable, advice,
-			"%s is %s, and its host %s is unreachable", p.Domain, p.Phase, p.Primary)
+			"the host of %s, %s, is unreachable", p.Domain, p.Primary)
 	}
 	info, err = s.host(p.Primary).Domain(ctx, p.Domain, 0)
 	if err == nil && !info.Running {

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -51,5 +52,19 @@ func TestWaitingGuest(t *testing.T) {
 	check.Must(t, c.Do(t.Context(), http.MethodPost, "/v1/protections/web/failover", apiv1.FailoverRequest{}, &started))
 	if started.Phase != core.Recovering || started.Primary != "h2" {
 		t.Errorf("got %s on %s after a start, want recovering on h2", started.Phase, started.Primary)
+	}
+}
+
+func TestGuestOnAnUnreachableHost(t *testing.T) {
+	w := newWorld(t, "h3", "h1", "h2", "h3")
+	protectOn(t, w, core.Order{Domain: "db", Mode: core.Buffer}, "h1", "h2")
+	w.set(func() { w.live["h1"] = silent })
+	_, err := client.Get[[]apiv1.CheckResult](t.Context(), w.client("h3"), "/v1/check?domain=db")
+	wantError(t, err, apiv1.CodeUnreachable, 5, "the host of db, h1, is unreachable")
+
+	w.nodes["h1"].agent.broken = errors.New("no route to host")
+	e, err := client.Get[core.Explanation](t.Context(), w.client("h3"), "/v1/protections/db/explain")
+	if err != nil || len(e.Differ)+len(e.Unfit) > 0 {
+		t.Errorf("got %+v and %v, want an explanation for which h1 was not asked", e, err)
 	}
 }

@@ -56,7 +56,10 @@ func (s Status) Health(domain string) (Health, error) {
 	h.OK = len(h.Problems) == 0
 	h.AsOf = s.digestMissing(h)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
-	if h.OK {
+	if down := s.Outages(domain); len(down) > 0 { // Monitors show only the start of a long text.
+		lines := slices.Insert(DescribeProblems(down.First(faults)), 0, down.String())
+		h.Text = strings.ReplaceAll(strings.Join(lines, "; "), "\n", " ")
+	} else if h.OK {
 		isOff := func(p ProtectionStatus) bool { return p.Phase == core.Off }
 		on := slices.DeleteFunc(slices.Clone(s.Protections), isOff)
 		h.Text = fmt.Sprintf("healthy; protected guests: %d", len(on))

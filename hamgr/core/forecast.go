@@ -36,6 +36,7 @@ type GuestDeath struct {
 // forecast is the result of simulating the leader's decisions after a node's failure.
 type forecast struct {
 	node      string // the failed node
+	view      View   // after the failure; it may be empty if only the failed node's own guests are described
 	before    State
 	after     State
 	groups    groups          // the anti-affinity groups in after
@@ -62,7 +63,7 @@ func (a *Agenda) forecastFor(p Protection, v View, node string) Death {
 		return a.forecastFailure(v, node).forGuest(p.Domain)
 	}
 	f := unchangedBy(a.state, node)
-	f.groups, f.undecided = groups{}, whyNoDecisions(a.state, after, node)
+	f.view, f.groups, f.undecided = after, groups{}, whyNoDecisions(a.state, after, node)
 	f.groups.addAll(a.state, a.members[p.AntiAffinity], v.Now)
 	return f.forGuest(p.Domain)
 }
@@ -72,7 +73,7 @@ func unchangedBy(s State, node string) forecast { return forecast{node: node, be
 
 // simulateFailure runs the rounds of a forecast on s, whose Protections it changes. In v, node is already down.
 func simulateFailure(before, s State, v View, node string) forecast {
-	f := forecast{node: node, before: before, rebooted: map[string]bool{}, undecided: whyNoDecisions(s, v, node)}
+	f := forecast{node: node, view: v, before: before, rebooted: map[string]bool{}, undecided: whyNoDecisions(s, v, node)}
 	for round, done := 0, false; round < maxForecastRounds && !done && f.undecided == ""; round++ {
 		done = true
 		for _, c := range Decide(s, v) {

@@ -9,6 +9,10 @@ func (f forecast) forGuest(domain string) Death {
 		return before.deathWhileOff(f.node)
 	}
 	d := Death{Node: f.node}
+	if down := f.alreadyDown(before, after); down != "" {
+		d.Outcome = down
+		return d
+	}
 	if f.undecided != "" {
 		d.Outcome = "no failover is possible: " + f.undecided + outcomeWithoutDecisions(before, f.node)
 		d.Survives = outcomeWithoutDecisions(before, f.node) == keepsRunning
@@ -38,6 +42,23 @@ func (f forecast) forGuest(domain string) Death {
 	return d
 }
 
+// alreadyDown returns the outcome for a guest that still waits on another host than the failed one, because that host
+// was dead before. It returns "" for any other guest.
+func (f forecast) alreadyDown(before, after Protection) string {
+	if f.node == before.Primary || after.Primary != before.Primary || after.Phase == Lost {
+		return ""
+	}
+	switch dead, _ := f.view.Dead(before.Primary); {
+	case !dead:
+		return ""
+	case before.Phase == Protected && !f.view.Isolated:
+		return "it is already down"
+	case f.view.HostSilence(before.Primary) > 0:
+		return "it may already be down"
+	}
+	return "" // Only the daemon has stopped, and a guest without a replica does not need it.
+}
+
 // outcomeWithoutDecisions returns a clause for what happens to a guest if node fails and the cluster cannot decide.
 // That depends on whether the guest's output needs commits from the backup host, a lease, or neither.
 func outcomeWithoutDecisions(p Protection, node string) string {
@@ -49,6 +70,8 @@ func outcomeWithoutDecisions(p Protection, node string) string {
 		return ""
 	case node == p.Primary:
 		return "; the guest stays down"
+	case p.Phase == Recovering:
+		return "; the guest may stay down"
 	case leased || buffered && node == p.Backup:
 		return "; the guest keeps running, but is unreachable"
 	}

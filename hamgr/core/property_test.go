@@ -178,6 +178,9 @@ func TestLimits(t *testing.T) {
 				if s.Protections[g.Domain].Phase != Protected || dead[host.Node] || len(s.Nodes) < 2 {
 					continue
 				}
+				if g.Outcome == "it is already down" { // It does not survive, but the next failure is not the reason.
+					continue
+				}
 				if limit := found[g.Domain+" without "+host.Node]; limit == g.Survives {
 					t.Fatalf("%s without %s: %s; and it is a limit: %v", g.Domain, host.Node, g.Outcome, limit)
 				}

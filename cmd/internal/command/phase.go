@@ -50,12 +50,9 @@ func Marks(s apiv1.Status) map[string]string {
 	return marked
 }
 
-// MarkedPhase returns a guest's phase with its mark.
+// MarkedPhase returns the phase of a guest that is not down, with its mark.
 func MarkedPhase(p apiv1.ProtectionStatus, m string) string {
-	switch {
-	case p.Waiting != "":
-		return "down (" + m + ")"
-	case m != "":
+	if m != "" {
 		return PhaseCell(p) + " (" + m + ")"
 	}
 	return PhaseCell(p)

@@ -48,6 +48,7 @@ and formats. A protected guest has no replica meanwhile. With --disk, it also mo
 			if useNewest || keepOlder {
 				q = &apiv1.DisksRequest{KeepOlder: keepOlder}
 			}
+			a.WarnIfDown(cmd.Context(), args[0])
 			g, err := a.Client().Disks(cmd.Context(), args[0], q)
 			if err != nil {
 				return err

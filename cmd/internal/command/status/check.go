@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -28,6 +29,7 @@ predict the overhead. Each measurement takes about a second. One that fails is r
 the check.`,
 		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.CompleteGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			a.WarnIfDown(cmd.Context(), strings.Join(args, ""))
 			var results []apiv1.CheckResult
 			switch {
 			case len(args) > 0:

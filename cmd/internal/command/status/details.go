@@ -34,10 +34,15 @@ func describeCheckpoints(p apiv1.ProtectionStatus) string {
 // showDetails prints the table of hamgr status for one guest. The describe functions below each fill in one of its
 // rows. An optional row is omitted if its value is empty.
 func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
+	down := s.Outages(p.Domain)
+	showDown(w, down)
+	phase, duration := shownPhase(p, command.Marks(s)[p.Domain], down)
+	if duration != "" {
+		phase += ", for " + duration
+	}
 	rows := [][]string{
-		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup},
-		{"phase", command.MarkedPhase(p, command.Marks(s)[p.Domain]) + ", for " + command.Since(p.Since)},
-		{"reason", cmp.Or(p.Waiting, p.Reason)}, {"generation", fmt.Sprint(p.Generation)},
+		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup}, {"phase", phase},
+		{"reason", cmp.Or(down[p.Domain].Why, p.Reason)}, {"generation", fmt.Sprint(p.Generation)},
 	}
 	if !p.Function {
 		rows = append(rows,

@@ -2,11 +2,16 @@ package status
 
 import (
 	"fmt"
+	"io"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 // outage has the unreachable hosts h2 to h5.
@@ -43,9 +48,9 @@ func TestOverviewOpensWithTheGuestsThatAreDown(t *testing.T) {
 
 	lines := overviewOf(s)
 	for i, want := range map[int]string{
-		0: "warning: 5 guests are down (1 lost, 1 waiting, 1 on an unreachable host, 1 failed to start, 1 recovering)",
+		0: "warning: 4 guests are down (1 lost, 1 waiting, 1 failed to start, 1 recovering); x may be down (on an",
 		1: "warning: h2 is unreachable; check the host and its network; 3 similar messages concern h3, h4, h5",
-		3: "v ", 4: "w ", 5: "x ", 6: "y ", 7: "z ", 8: "a00 ", 68: "v is lost",
+		3: "v ", 4: "w ", 5: "y ", 6: "z ", 7: "x ", 8: "a00 ", 68: "v is lost",
 		73: "a00 is solo; if this persists, run hamgr explain a00; 29 similar messages concern a01, a02,",
 	} {
 		if !strings.HasPrefix(lines[i], want) {
@@ -57,22 +62,131 @@ func TestOverviewOpensWithTheGuestsThatAreDown(t *testing.T) {
 	}
 }
 
-func TestCountOfGuestsThatAreDown(t *testing.T) {
+// nodeInOutage has the running guest a, the guest x that may be down, and y and z that are down.
+func nodeInOutage(t *testing.T) (*commandtest.Node, *apiv1.Status) {
 	s, add := outage()
-	add("a", "h1", core.Protected)
-	if got := overviewOf(s)[0]; strings.Contains(got, "guest") {
-		t.Errorf("got %q, want no count", got)
+	s.Nodes[1].LastHeardMS = new(time.Hour.Milliseconds())
+	add("a", "h1", core.Solo)
+	add("x", "h2", core.Protected)
+	add("y", "h2", core.Protected).Waiting = "both of its hosts are down"
+	add("z", "h3", core.Lost).Reason = "no heartbeat from h3"
+	for i := range s.Protections {
+		s.Protections[i].Since = time.Now().Add(-3 * time.Hour)
 	}
-	add("b", "h2", core.Protected)
-	if got, want := overviewOf(s)[0], "warning: 1 guest may be down (1 on an unreachable host)"; got != want {
-		t.Errorf("before its host is declared dead: got %q, want %q", got, want)
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{s}
+	return n, s
+}
+
+// wantOutput checks that a command's standard output matches a pattern from its first line, and lacks some texts.
+func wantOutput(t *testing.T, n *commandtest.Node, line, pattern string, absent ...string) {
+	t.Helper()
+	_, out, _ := n.Hamgr(t, strings.Fields(line)...)
+	appears := func(text string) bool { return strings.Contains(out, text) }
+	if !regexp.MustCompile("(?s)^"+pattern).MatchString(out) || slices.ContainsFunc(absent, appears) {
+		t.Errorf("hamgr %s: got\n%s\nwant %q, without %q", line, out, pattern, absent)
 	}
-	s.Protections[1].Phase = core.Lost
-	if got, want := overviewOf(s)[0], "warning: 1 guest is down (1 lost)"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+}
+
+func TestTableShowsOutagesInsteadOfPhases(t *testing.T) {
+	n, s := nodeInOutage(t)
+	table := strings.Join(overviewOf(s), "\n")
+	for _, row := range []string{
+		`y .* down \(waiting\) +- +1h0m`, `z .* down \(lost\) +- +3h0m`,
+		`x .* may be down \(on an unreachable host\) +- +1h0m`, `a .* solo +- +3h0m`,
+	} {
+		if !regexp.MustCompile("(?m)^" + row).MatchString(table) {
+			t.Errorf("got\n%s\nwant a row %q", table, row)
+		}
 	}
-	s.Leader = ""
-	if got, want := overviewOf(s)[0], "warning: 1 guest may be down (1 lost)"; got != want {
-		t.Errorf("without a leader: got %q, want %q", got, want)
+	wantOutput(t, n, "status", `warning: 2 guests are down.*\ny [^\n]* protected [^\n]* waiting\nz [^\n]* lost [^\n]* down\n`+
+		`x [^\n]* protected [^\n]* may-be-down\na [^\n]* solo [^\n]* -\ny: both`)
+}
+
+func TestDetailsOpenWithTheOutage(t *testing.T) {
+	n, s := nodeInOutage(t)
+	wantOutput(t, n, "status y", `warning: y is down \(waiting\)\n.*down \(waiting\), for 1h0m\d+s\nreason +both`)
+	wantOutput(t, n, "status x", `warning: x may be down .*\nreason +h1 cannot reach h2\n`)
+	s.Nodes[1].LastHeardMS = nil
+	wantOutput(t, n, "status y", `.*\nphase +down \(waiting\)\n`)
+	if asked := n.Count("GET /v1/guests/"); asked > 0 {
+		t.Errorf("got %d requests for tuning hints, want none to a host that is down", asked)
 	}
+	wantOutput(t, n, "status a", `guest +a\n.*solo, for 3h0m`, "down")
+}
+
+func TestExplanationOpensWithTheOutage(t *testing.T) {
+	n, s := nodeInOutage(t)
+	for _, p := range s.Protections { // An older leader predicts that all of them keep running.
+		n.Answers["GET /v1/protections/"+p.Domain+"/explain"] = []any{core.Explanation{
+			Domain: p.Domain, Phase: p.Phase, Since: p.Since, Because: "asked by root",
+			Next: "both of its hosts are down", IfDead: []core.Death{{Node: "h4", Outcome: "keeps running"}},
+		}}
+	}
+	wantOutput(t, n, "explain y", `y has been down \(waiting\) for 1h0m\d+s\nNext step: both[^\n]*\n\nRecent events:\n$`)
+	wantOutput(t, n, "explain z", `z has been down \(lost\) for 3h0m\d+s\nReason: no heartbeat from h3\n`, "keeps running")
+	wantOutput(t, n, "explain x", `x may be down \(on an unreachable host\)\nReason: h1 cannot reach h2\n.*If a host fails`)
+	wantOutput(t, n, "explain a", `a has been solo for 3h0m\d+s\nReason: asked by root\n.*keeps running\n\nRecent events:\n$`)
+	wantOutput(t, n, "explain", `warning: 2 guests are down [^\n]*\nProblems:\n  y: both`)
+	s.Nodes[1].LastHeardMS = nil
+	wantOutput(t, n, "explain y", `y is down \(waiting\)\n`)
+
+	n.Answers["GET /v1/protections/a/explain"] = []any{core.Explanation{Domain: "a", Phase: core.Solo, Because: "why", Stale: true}}
+	wantOutput(t, n, "explain a", "a was last known to be solo\nReason: why\n", "If a host fails")
+	if _, _, errOut := n.Hamgr(t, "explain", "a"); errOut != "" {
+		t.Errorf("got %q, want no warning", errOut)
+	}
+	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeUnreachable, "", "nobody answers")}
+	n.Want(t, 0, "Next step", "cannot tell whether y is down: nobody answers", "explain", "y")
+}
+
+func TestCheckWarnsOfOutages(t *testing.T) {
+	n, _ := nodeInOutage(t)
+	n.Answers["GET /v1/check"] = []any{[]apiv1.CheckResult{{Name: apiv1.GuestRow("y"), OK: true}}}
+	n.Want(t, 0, "", "warning: y is down (waiting)\n", "check", "y")
+	n.Want(t, 0, "", "warning: 2 guests are down", "check")
+}
+
+func TestNagiosExitCodes(t *testing.T) {
+	n, s := nodeInOutage(t)
+	n.Want(t, 1, "2 guests are down (1 lost, 1 waiting); x may be down", "", "status", "--check")
+	n.Want(t, 2, "CRITICAL: 2 guests are down (1 lost, 1 waiting); x may be down", "", "status", "--nagios")
+	n.Want(t, 2, "CRITICAL: y is down (waiting); ", "", "status", "y", "--check", "--nagios")
+	n.Want(t, 2, `"state": "CRITICAL"`, "", "status", "z", "--nagios", "-o", "json")
+	n.Want(t, 3, "UNKNOWN: x may be down", "", "status", "x", "--nagios")
+	n.Want(t, 3, "UNKNOWN: nosuch is not protected", "", "status", "nosuch", "--nagios")
+	s.Protections[0].Reason = "one|two"
+	n.Want(t, 1, "WARNING: a is solo: one/two", "", "status", "a", "--nagios")
+	for _, other := range []string{"--watch", "--all", "--wait"} {
+		if code, _, errOut := n.Hamgr(t, "status", "--nagios", other); code == 0 || !strings.Contains(errOut, "together") {
+			t.Errorf("%s: got exit code %d and %q, want a refusal", other, code, errOut)
+		}
+	}
+
+	healthy := commandtest.ThreeHosts(core.Protected, "h1", "h2")
+	n.Answers["GET /v1/status"] = []any{healthy}
+	n.Want(t, 0, "OK: healthy; protected guests: 1\n", "", "status", "--nagios")
+	n.Want(t, 0, `"ok": true`, "", "status", "--nagios", "-o", "json")
+	if code := run(t.Context(), []string{"status", "--nagios", "--url", n.URL}, closedPipe(), io.Discard); code != 3 {
+		t.Errorf("got exit code %d without any output, want 3", code)
+	}
+	for _, unknown := range []func(*apiv1.Status){
+		func(s *apiv1.Status) { s.Leader = "" },
+		func(s *apiv1.Status) { s.Stale = &apiv1.Stale{Reason: "catching up"} },
+		func(s *apiv1.Status) { s.Index = 0 },
+	} {
+		changed := healthy
+		unknown(&changed)
+		n.Answers["GET /v1/status"] = []any{changed}
+		n.Want(t, 3, "UNKNOWN: ", "", "status", "--nagios")
+	}
+	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeUnreachable, "", "nobody\nanswers")}
+	wantOutput(t, n, "status --nagios", `UNKNOWN: nobody[^\n]+answers\n$`)
+	n.Want(t, 3, "", "", "status", "--nagios")
+}
+
+func closedPipe() io.Writer {
+	r, w := io.Pipe()
+	_ = r.Close()
+	return w
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +19,7 @@ func (a *app) explain() *cobra.Command {
 		Use: "explain [<guest>]", Args: cobra.MaximumNArgs(1),
 		Short: "Explain a guest's state and what a host failure would do",
 		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest
-if each host failed.
+if each host failed. If the guest is down, the first line says so, and there is no such forecast.
 
 Without a guest name, list the cluster's problems, and how the failure of each host or of the management network
 would affect the protected guests.`,
@@ -30,16 +31,31 @@ would affect the protected guests.`,
 			if len(args) == 0 {
 				return a.explainCluster(cmd.Context())
 			}
-			return command.Show(cmd.Context(), a.App, command.ProtectionPath(args[0])+"/explain", showExplanation)
+			return a.explainGuest(cmd.Context(), args[0])
 		},
 	}
+}
+
+// explainGuest prints a guest's explanation. Only the status says whether the guest is down.
+func (a *app) explainGuest(ctx context.Context, guest string) error {
+	return command.Show(ctx, a.App, command.ProtectionPath(guest)+"/explain", func(w io.Writer, e core.Explanation) {
+		down, err := a.Outages(ctx, e.Domain)
+		if err != nil {
+			a.Warnf("cannot tell whether %s is down: %v", e.Domain, err)
+		}
+		showExplanation(w, e, down)
+	})
 }
 
 // explainCluster prints the cluster's problems, and then the forecast. The problems are shown even if there is no
 // forecast, which needs a leader.
 func (a *app) explainCluster(ctx context.Context) error {
 	if s, err := a.Client().Status(ctx); err == nil {
-		a.PrintText(func(w io.Writer) { showProblems(w, apiv1.GroupProblems(s.AllProblems())) })
+		a.PrintText(func(w io.Writer) {
+			down := s.Outages("")
+			showDown(w, down)
+			showProblems(w, apiv1.GroupProblems(down.First(s.AllProblems())))
+		})
 	} else {
 		a.Warnf("cannot list the problems: %v", err)
 	}
@@ -91,10 +107,30 @@ func showHostFailures(w io.Writer, hosts []core.HostDeath) {
 	}
 }
 
-func showExplanation(w io.Writer, e core.Explanation) {
-	fmt.Fprintf(w, "%s has been %s for %s", e.Domain, e.Phase, command.Since(e.Since))
-	if e.Because != "" {
-		fmt.Fprintf(w, "\nReason: %s", e.Because)
+// headline returns the first line of an explanation, and the reason for that state.
+func headline(e core.Explanation, down apiv1.Outages) (line, reason string) {
+	o, isDown := down[e.Domain]
+	switch {
+	case !isDown && e.Stale:
+		return fmt.Sprintf("%s was last known to be %s", e.Domain, e.Phase), e.Because
+	case !isDown:
+		return fmt.Sprintf("%s has been %s for %s", e.Domain, e.Phase, command.Since(e.Since)), e.Because
+	case o.Certain && !o.Since.IsZero():
+		line = fmt.Sprintf("%s has been %s for %s", e.Domain, o.State(), command.Since(o.Since))
+	default:
+		line = o.String()
+	}
+	if strings.Contains(e.Next, o.Why) {
+		return line, ""
+	}
+	return line, o.Why
+}
+
+func showExplanation(w io.Writer, e core.Explanation, down apiv1.Outages) {
+	line, reason := headline(e, down)
+	fmt.Fprint(w, line)
+	if reason != "" {
+		fmt.Fprintf(w, "\nReason: %s", reason)
 	}
 	if e.Scale != "" {
 		fmt.Fprintf(w, "\n%s", e.Scale)
@@ -102,9 +138,12 @@ func showExplanation(w io.Writer, e core.Explanation) {
 
 	fmt.Fprintf(w, "\nNext step: %s\n\n", e.Next)
 	showProblems(w, e.Problems)
-	fmt.Fprintln(w, "If a host fails now:")
-	for _, d := range e.IfDead {
-		fmt.Fprintf(w, "  %-12s  %s\n", d.Node, d.Outcome)
+	if len(e.IfDead) > 0 && !down[e.Domain].Certain { // A forecast is of no use while the guest is down.
+		fmt.Fprintln(w, "If a host fails now:")
+		for _, d := range e.IfDead {
+			fmt.Fprintf(w, "  %-12s  %s\n", d.Node, d.Outcome)
+		}
+		fmt.Fprintln(w)
 	}
 
 	for _, part := range []struct {
@@ -115,15 +154,17 @@ func showExplanation(w io.Writer, e core.Explanation) {
 		{"Configuration differences between hosts", e.Differ},
 		{"Network problems between hosts", e.Network},
 	} {
-		if len(part.hosts) > 0 {
-			fmt.Fprintf(w, "\n%s:\n", part.title)
+		if len(part.hosts) == 0 {
+			continue
 		}
+		fmt.Fprintf(w, "%s:\n", part.title)
 		for _, u := range part.hosts {
 			fmt.Fprintf(w, "  %-12s  %s\n", u.Node, u.Why)
 		}
+		fmt.Fprintln(w)
 	}
 
-	fmt.Fprintln(w, "\nRecent events:")
+	fmt.Fprintln(w, "Recent events:")
 	for _, x := range e.Events {
 		fmt.Fprintf(w, "  %s  %-13s  %s\n", x.Time.Local().Format(command.PreciseTimeLayout), x.Kind, describeEvent(x))
 	}

@@ -15,8 +15,8 @@ import (
 // showOverview prints the cluster's warnings, the table of guests, and notes that explain the table.
 func showOverview(w io.Writer, s statusResult, wide bool) {
 	s.Problems = s.AllProblems()
-	down := downGuests(s.Status)
-	showDown(w, s.Status, down)
+	down := s.Outages("")
+	showDown(w, down)
 	showWarnings(w, s.Status)
 	head := "GUEST\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
 	if wide {
@@ -24,11 +24,11 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	}
 
 	var rows [][]string
-	notes := downFirst(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster), down,
-		func(p apiv1.Problem) string { return p.Guest })
+	notes := down.First(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
 	marked := command.Marks(s.Status)
-	for _, p := range downFirst(s.Protections, down, func(p apiv1.ProtectionStatus) string { return p.Domain }) {
-		rows = append(rows, guestRow(p, marked[p.Domain], wide))
+	downFirst := func(a, b apiv1.ProtectionStatus) int { return down.Compare(a.Domain, b.Domain) }
+	for _, p := range slices.SortedStableFunc(slices.Values(s.Protections), downFirst) {
+		rows = append(rows, guestRow(p, marked[p.Domain], down, wide))
 		for _, note := range guestNotes(p) {
 			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: note})
 		}
@@ -87,10 +87,12 @@ func showWarnings(w io.Writer, s apiv1.Status) {
 }
 
 // guestRow returns the table row of a protected guest.
-func guestRow(p apiv1.ProtectionStatus, mark string, wide bool) []string {
+func guestRow(p apiv1.ProtectionStatus, mark string, down apiv1.Outages, wide bool) []string {
 	if !wide {
-		return []string{p.Domain, p.Primary, p.Backup, command.MarkedPhase(p, mark), string(p.Mode), command.Since(p.Since)}
+		phase, duration := shownPhase(p, mark, down)
+		return []string{p.Domain, p.Primary, p.Backup, phase, string(p.Mode), duration}
 	}
+	mark = wideMark(p, mark, down)
 	pause, dirty, held := "", "", ""
 	if stats := p.Stats; stats != nil && stats.Function != nil {
 		held = fmt.Sprint(stats.Held)

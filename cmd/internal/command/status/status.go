@@ -17,42 +17,50 @@ import (
 )
 
 func (a *app) status() *cobra.Command {
-	var watch, check, all bool
+	var watch, check, nagios, all bool
 	var limit, timeout time.Duration
 	c := &cobra.Command{
 		Use: "status [guest]", Aliases: []string{"list"}, Args: cobra.MaximumNArgs(1),
 		Short: "List protected guests, or show one in detail",
 		Long: `List the protected guests and any warnings. With a guest name, show that guest in detail.
 
-If guests are down, the first line counts them, and they are listed first. Four or more similar warnings share a line.
-Name a guest, or use -o json, to see each one.
+If guests are down, the first line says so, and they are listed first. A guest "may be down" if this node cannot know,
+for example without a leader. Four or more similar warnings share a line. Name a guest, or use -o json, to see each one.
 
 A protected guest is marked "at risk" if it would not survive the next host failure, and "degraded" if it has another
-problem. FOR is the time since the guest entered its phase. Use -o yaml to export the guests and their options for
-hamgr apply.
+problem. FOR is the time since the guest entered its phase, or went down. Use -o yaml to export the guests and their
+options for hamgr apply.
 
-In a pipe, or with -o wide, the mark is in the last column, WARNING, and the table has more columns. GEN counts the
-changes of the guest's hosts, and EPOCH is the time between checkpoints. PAUSE and DIRTY are the median pause and the
-changed memory pages of a checkpoint. HELD is the number of outgoing packets that wait for one.
+In a pipe, or with -o wide, PHASE has only the phase, and the last column, WARNING, is one of waiting, down, may-be-down,
+at-risk and degraded. The table also has more columns. GEN counts the changes of the guest's hosts, and EPOCH is the time
+between checkpoints. PAUSE and DIRTY are the median pause and the changed memory pages of a checkpoint. HELD is the
+number of outgoing packets that wait for one.
 
 With --check, print a one-line summary for monitoring, and exit with 1 unless the cluster is healthy. A healthy cluster
 has a leader and N+1 capacity, all of its hosts are up or drained, all of its guests are protected without warnings, and
 its alarms can be delivered. A guest's clock that loses time is listed, but does not change the exit code.
 
+With --nagios, make the same check with the exit codes of a Nagios or Icinga plugin: 2 (CRITICAL) if a guest is down,
+3 (UNKNOWN) if hamgr cannot tell, 1 (WARNING) for any other problem, and otherwise 0 (OK).
+
 With --wait, wait until all guests are protected and all hosts are up or drained. It is then safe to reboot the next
-host. If you name a guest, --check and --wait consider only that guest.`,
+host. If you name a guest, --check, --nagios and --wait consider only that guest.`,
 		Annotations: map[string]string{command.WritesYAML: "yes"},
 		Example: `  hamgr status
   hamgr status web1
   hamgr status --all
   hamgr status --watch
   hamgr status --check
+  hamgr status --nagios
   hamgr status --wait --timeout 1h
   hamgr status -o json`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.OnStale = nil // this command prints its own warning if the status is out of date
 			domain := strings.Join(args, "")
+			if nagios {
+				return a.checkForNagios(cmd.Context(), domain)
+			}
 			if cmd.Flags().Changed("timeout") { // it overrides the older form --wait=DURATION
 				limit = timeout
 			}
@@ -74,11 +82,15 @@ host. If you name a guest, --check and --wait consider only that guest.`,
 	c.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second")
 	c.Flags().BoolVarP(&all, "all", "a", false, "also list unprotected guests")
 	c.Flags().BoolVar(&check, "check", false, "print a one-line health summary, and exit with 1 if there is a problem")
+	c.Flags().BoolVar(&nagios, "nagios", false, "like --check, but exit with 2 if a guest is down, and 3 if that is unknown")
 	c.Flags().DurationVar(&limit, "wait", 0, "wait until all guests are protected and no host is down")
 	c.Flags().Lookup("wait").NoOptDefVal = "30m"
 	c.Flags().DurationVar(&timeout, "timeout", 30*time.Minute, "how long --wait waits before it exits with 1")
 	c.MarkFlagsMutuallyExclusive("watch", "check")
 	c.MarkFlagsMutuallyExclusive("all", "check")
+	for _, other := range []string{"watch", "all", "wait"} {
+		c.MarkFlagsMutuallyExclusive(other, "nagios")
+	}
 	return c
 }
 
@@ -106,7 +118,7 @@ func (a *app) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 		}
 		return a.Print(&p, func(w io.Writer) {
 			showDetails(w, p, s)
-			if !watch && s.Stale == nil {
+			if !watch && s.Stale == nil && len(s.Outages(p.Domain)) == 0 {
 				guest.ShowTuningHint(cmd.Context(), a.App, w, p.Protection)
 			}
 		})

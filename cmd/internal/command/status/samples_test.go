@@ -1,0 +1,91 @@
+package status
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+var update = flag.Bool("update", false, "rewrite the samples in the manual")
+
+var (
+	consoleBlock = regexp.MustCompile("(?s)```console\n.*?```\n")
+	// changing matches what differs between runs: times, and the seconds of durations.
+	changing = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d+ \S+)?|\d+m\d+s`)
+)
+
+// TestSamplesAreCurrent runs the commands in the console blocks of two pages, and compares their output. The hosts h4
+// and h5 have failed in the blocks that follow the heading "During an outage".
+func TestSamplesAreCurrent(t *testing.T) {
+	for _, name := range []string{"status.md", "outage.md"} {
+		path := "../../../../docs/" + name
+		old, err := os.ReadFile(path)
+		check.Must(t, err)
+		const heading = "# During an outage\n"
+		healthy, outage, _ := strings.Cut(string(old), heading)
+
+		// A request between the hosts can time out on a busy machine, so only a repeated difference counts.
+		var page string
+		current := false
+		for attempt := 0; attempt < 5 && !current; attempt++ {
+			page = fillSamples(t, healthy) + heading + fillSamples(t, outage, "h4", "h5")
+			current = changing.ReplaceAllString(page, "") == changing.ReplaceAllString(string(old), "")
+		}
+		switch {
+		case current:
+		case *update:
+			check.Must(t, os.WriteFile(path, []byte(page), 0o600))
+		default:
+			t.Errorf("docs/%s is out of date; run make reference. The commands now print:\n%s",
+				name, strings.Join(consoleBlock.FindAllString(page, -1), ""))
+		}
+	}
+}
+
+// fillSamples replaces the output in each console block of a text.
+func fillSamples(t *testing.T, text string, dead ...string) string {
+	url := startSampleCluster(t, dead)
+	return consoleBlock.ReplaceAllStringFunc(text, func(block string) string {
+		filled := "```console\n"
+		for line := range strings.Lines(block) {
+			if args, isCommand := strings.CutPrefix(line, "$ hamgr "); isCommand {
+				filled += line + typeIntoTerminal(t, url, args)
+			}
+		}
+		return filled + "```\n"
+	})
+}
+
+// typeIntoTerminal returns what a terminal shows for a command line, which may end with "| cut -c -WIDTH".
+func typeIntoTerminal(t *testing.T, url, line string) string {
+	var out, shown strings.Builder
+	a := &command.App{Out: &out, ErrOut: &out}
+	root := a.Root(AllCommands)
+	prepare := root.PersistentPreRunE
+	root.PersistentPreRunE = func(c *cobra.Command, args []string) error {
+		err := prepare(c, args)
+		a.Wide = false
+		return err
+	}
+	args, limit, cut := strings.Cut(strings.TrimSpace(line), " | cut -c -")
+	a.Run(t.Context(), root, append(strings.Fields(args), "--url", url))
+	if !cut {
+		return out.String()
+	}
+
+	width, err := strconv.Atoi(limit)
+	check.Must(t, err)
+	for row := range strings.Lines(out.String()) {
+		fmt.Fprintln(&shown, strings.TrimRight(row[:min(width, len(row))], " \n"))
+	}
+	return shown.String()
+}

@@ -1,0 +1,162 @@
+package apiv1
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/internal/problem"
+)
+
+// The ways in which a guest can be down. guestState in the dashboard's words.js makes similar distinctions.
+const (
+	downLost        = "lost"
+	downWaiting     = "waiting"
+	downWithHost    = "on an unreachable host"
+	downWithReplica = "cut off from its replica"
+	downAfterStart  = "failed to start"
+	downRecovering  = "recovering"
+)
+
+// Outage describes a protected guest that should be serving its clients, and is down or may be down. Its phase does not
+// always show that, because a guest stays protected until its failover is decided.
+type Outage struct {
+	Guest string
+	// Certain is false if the responding node cannot know whether the guest is down, for example without a leader.
+	Certain bool
+	Why     string    // for people; it may be empty
+	Since   time.Time // zero if it is unknown
+
+	way string
+}
+
+// State returns the words that replace the guest's phase, such as "down (waiting)" or "may be down (lost)".
+func (o Outage) State() string {
+	if o.Certain {
+		return "down (" + o.way + ")"
+	}
+	return "may be down (" + o.way + ")"
+}
+
+// String returns a sentence such as "web1 is down (waiting)".
+func (o Outage) String() string {
+	if o.Certain {
+		return o.Guest + " is " + o.State()
+	}
+	return o.Guest + " " + o.State()
+}
+
+// Outages lists the guests that are down or may be down, by name.
+type Outages map[string]Outage
+
+// Outages returns the outages of all guests, or of one guest if domain is not empty.
+func (s Status) Outages(domain string) Outages {
+	current := s.Leader != "" && s.Stale == nil // Otherwise this node may be the one that is cut off.
+	nodes, failedStarts := map[string]NodeStatus{}, map[string]string{}
+	for _, n := range s.Nodes {
+		nodes[n.Name] = n
+	}
+	for _, p := range s.AllProblems() {
+		if p.Kind == problem.StartFailed {
+			failedStarts[p.Guest] = p.Cause
+		}
+	}
+
+	outages := Outages{}
+	for _, p := range s.Protections {
+		if domain != "" && p.Domain != domain {
+			continue
+		}
+		o := Outage{Guest: p.Domain, Certain: current, Why: cmp.Or(p.Waiting, p.Reason), Since: p.Since}
+		primary, backup := nodes[p.Primary], nodes[p.Backup]
+		switch {
+		case p.Phase == core.Lost:
+			o.way = downLost
+		case p.Waiting != "":
+			o.way, o.Certain = downWaiting, current && p.Wait.Code != core.WaitLeaderIsolated
+			if p.Phase != core.Off { // Its phase is older than the failure.
+				o.Since = primary.missingSince()
+			}
+		case p.Phase != core.Off && primary.State == "silent": // Only this node's link to the host may have failed.
+			o = s.outageBehind(p, primary, downWithHost)
+		case p.Phase == core.Protected && s.Leader == "" && backup.State == "silent": // No leader can let it run solo.
+			o = s.outageBehind(p, backup, downWithReplica)
+		case p.Phase == core.Recovering: // A host whose daemon has stopped may have started the guest before that.
+			o.way, o.Certain = downRecovering, current && primary.State != "process-down"
+		case failedStarts[p.Domain] != "":
+			o.way, o.Why = downAfterStart, failedStarts[p.Domain]
+		default:
+			continue
+		}
+		outages[p.Domain] = o
+	}
+	return outages
+}
+
+// outageBehind returns the possible outage of a guest that needs a host which this node cannot reach.
+func (s Status) outageBehind(p ProtectionStatus, host NodeStatus, way string) Outage {
+	return Outage{Guest: p.Domain, Why: s.Node + " cannot reach " + host.Name, Since: host.missingSince(), way: way}
+}
+
+// missingSince returns the time of the last heartbeat from a node that has stopped sending them, or the zero time.
+func (n NodeStatus) missingSince() time.Time {
+	if n.LastHeardMS == nil || n.State != "silent" && n.State != "process-down" {
+		return time.Time{}
+	}
+	return time.Now().Add(-time.Duration(*n.LastHeardMS) * time.Millisecond)
+}
+
+// String names a single guest that is down, and otherwise counts them. It is empty if there are no outages.
+func (all Outages) String() string {
+	var down, doubtful []Outage
+	for _, o := range all {
+		if o.Certain {
+			down = append(down, o)
+		} else {
+			doubtful = append(doubtful, o)
+		}
+	}
+	return strings.Trim(countOutages(down, "are")+"; "+countOutages(doubtful, "may be"), "; ")
+}
+
+func countOutages(list []Outage, verb string) string {
+	switch len(list) {
+	case 0:
+		return ""
+	case 1:
+		return list[0].String()
+	}
+	count := map[string]int{}
+	for _, o := range list {
+		count[o.way]++
+	}
+	var parts []string
+	for _, way := range []string{downLost, downWaiting, downWithHost, downWithReplica, downAfterStart, downRecovering} {
+		if count[way] > 0 {
+			parts = append(parts, fmt.Sprint(count[way], " ", way))
+		}
+	}
+	return fmt.Sprintf("%d guests %s down (%s)", len(list), verb, strings.Join(parts, ", "))
+}
+
+// Compare orders two guests by urgency: those that are down, then those that may be down, and then all others.
+func (all Outages) Compare(a, b string) int {
+	rank := func(guest string) int {
+		switch o, listed := all[guest]; {
+		case o.Certain:
+			return 0
+		case listed:
+			return 1
+		}
+		return 2
+	}
+	return cmp.Compare(rank(a), rank(b))
+}
+
+// First returns a copy of problems that begins with those of the guests that are down.
+func (all Outages) First(problems []Problem) []Problem {
+	return slices.SortedStableFunc(slices.Values(problems), func(a, b Problem) int { return all.Compare(a.Guest, b.Guest) })
+}

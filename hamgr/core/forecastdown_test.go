@@ -1,0 +1,61 @@
+package core
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestForecastOfAGuestThatIsAlreadyDown(t *testing.T) {
+	const down, mayBe = "it is already down", "it may already be down"
+	for name, c := range map[string]struct {
+		phase    Phase
+		dead     string
+		silence  time.Duration
+		isolated bool
+		fails    string
+		want     string
+		survives bool
+	}{
+		"both hosts are dead":        {Protected, "h1 h2", time.Second, false, "h3", down, false},
+		"only the daemons are dead":  {Protected, "h1 h2", 0, false, "h3", down, false},
+		"its backup host fails too":  {Protected, "h1", time.Second, false, "h2", down, false},
+		"it fails over":              {Protected, "h1", time.Second, false, "h3", "continues on h2", true},
+		"its own host":               {Protected, "h1 h2", time.Second, false, "h1", "its other host is also down", false},
+		"the leader is isolated":     {Protected, "h1 h2", time.Second, true, "h3", mayBe, false},
+		"it has no replica":          {Syncing, "h1", time.Second, false, "h3", mayBe, false},
+		"it will be lost":            {Syncing, "h1", time.Hour, false, "h3", "lost: h1", false},
+		"it runs without its daemon": {Syncing, "h1", 0, false, "h3", notAffected, true},
+		"it runs":                    {Protected, "h4 h5", time.Second, false, "h3", keepsRunning, true},
+		"it is not running yet":      {Recovering, "h4 h5", time.Second, false, "h3", "may stay down", false},
+	} {
+		s := State{Nodes: map[string]Node{}, Managers: map[string]string{}, Protections: map[string]Protection{"g": {
+			Order: Order{Domain: "g", Mode: Buffer}, Owner: Owner{Primary: "h1", Backup: "h2", Phase: c.phase},
+		}}}
+		v := View{Isolated: c.isolated, Dead: func(host string) (bool, string) { return strings.Contains(c.dead, host), "" }}
+		v.HostSilence = func(host string) time.Duration {
+			if strings.Contains(c.dead, host) {
+				return c.silence
+			}
+			return 0
+		}
+		for _, host := range []string{"h1", "h2", "h3", "h4", "h5"} {
+			s.Nodes[host], s.Managers[host] = Node{Name: host}, ""
+			if !strings.Contains(c.dead, host) {
+				v.Alive = append(v.Alive, host)
+			}
+		}
+
+		e, _ := Explain(s, v, "g")
+		got := e.IfDead[slices.IndexFunc(e.IfDead, func(d Death) bool { return d.Node == c.fails })]
+		if !strings.Contains(got.Outcome, c.want) || got.Survives != c.survives {
+			t.Errorf("%s: got %+v, want %q and survives = %t", name, got, c.want, c.survives)
+		}
+		for _, host := range IfHostsDie(s, v) {
+			if host.Node == c.fails && len(host.Guests) > 0 {
+				wantEqual(t, name, host.Guests[0].Outcome, got.Outcome)
+			}
+		}
+	}
+}
