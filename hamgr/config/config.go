@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/finding"
 	"github.com/hamgr/hamgr/hamgr/switches"
 	"github.com/hamgr/hamgr/internal/yamlfile"
 )
@@ -133,6 +134,8 @@ type Config struct {
 
 	places map[string]string // of the keys in the file, for people
 
+	ambiguous finding.List // values in the file that may have been meant differently
+
 	told bool // the managers are those that the cluster has told the node
 }
 
@@ -222,9 +225,11 @@ func overlay(c *Config, path string, text []byte) error {
 		return fmt.Errorf("configuration %s: %w", path, err)
 	}
 	c.adopt(file)
-	if err := yamlfile.Decode(text, c); err != nil {
+	warnings, err := yamlfile.DecodeWithWarnings(text, c)
+	if err != nil {
 		return fmt.Errorf("configuration %s: %w", path, err)
 	}
+	c.ambiguous = ambiguousValues(path, warnings)
 	c.older, c.Heartbeat.olderHeartbeat = older{}, olderHeartbeat{}
 	c.lowerEnumerations()
 	c.places = map[string]string{}

@@ -69,6 +69,7 @@ func (l *Live) Reload(apply func(Config)) (Changes, error) {
 	}
 	next := l.Current()
 	changes := next.takeReloadable(file)
+	next.ambiguous = file.ambiguous
 	changes.Warnings = file.Warnings().Texts()
 	if len(changes.NeedRestart) == 0 { // Otherwise, only a restart can show whether the file works.
 		next.Mistake, l.text = "", text

@@ -7,11 +7,21 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/yamlfile"
 )
 
 // Warnings returns the settings that are valid, but probably mistakes.
 func (c Config) Warnings() finding.List {
-	return append(c.durationWarnings(), c.secondAddrWarnings()...)
+	return slices.Concat(c.ambiguous, c.durationWarnings(), c.secondAddrWarnings())
+}
+
+// ambiguousValues converts the warnings about the file at path to findings.
+func ambiguousValues(path string, warnings []yamlfile.Warning) (list finding.List) {
+	for _, w := range warnings {
+		list = append(list, finding.Warn(finding.HostSetting, "%s, line %d: %s", path, w.Line, w.Text).
+			Advise("%s", w.Advice))
+	}
+	return list
 }
 
 func (c Config) warn(key, format string, args ...any) finding.Finding {
@@ -31,11 +41,12 @@ func (c Config) durationWarnings() (list finding.List) {
 		effect                 string
 	}{
 		{"heartbeat.interval", h.Interval, usualH.Interval, 5 * time.Second, failover},
-		{"heartbeat.timeout", h.Timeout, usualH.Timeout, time.Minute, failover},
-		{"heartbeat.second_path_timeout", h.SecondPathTimeout, usualH.SecondPathTimeout, time.Minute, failover},
+		{"heartbeat.timeout", h.Timeout, usualH.Timeout, 10 * time.Second, failover},
+		{"heartbeat.second_path_timeout", h.SecondPathTimeout, usualH.SecondPathTimeout, 20 * time.Second, failover},
 		{"heartbeat.restart_grace", h.RestartGrace, usualH.RestartGrace, 5 * time.Minute, failover},
 		{"heartbeat.reboot_delay", h.RebootDelay, usualH.RebootDelay, 5 * time.Minute, failover},
-		{"election_timeout", c.ElectionTimeout, usual.ElectionTimeout, time.Minute, "the cluster can lack a leader that long"},
+		{"election_timeout", c.ElectionTimeout, usual.ElectionTimeout, 20 * time.Second,
+			"the cluster can lack a leader that long"},
 		{"epoch", c.Epoch, usual.Epoch, longestEpoch, "checkpoints can be that far apart"},
 	} {
 		if d.value >= d.tooLarge {

@@ -27,6 +27,16 @@ func TestProbableMistakesAreValidButGetAWarning(t *testing.T) {
 		"second_addr: 127.0.0.1":                   "loopback",
 		"second_addr: fd00::1":                     "another IP version",
 
+		"heartbeat: {timeout: 9999ms}":          "",
+		"heartbeat: {timeout: 10s}":             "heartbeat.timeout: 10s is unusually long",
+		"heartbeat: {second_path_timeout: 19s}": "",
+		"heartbeat: {second_path_timeout: 20s}": "second_path_timeout: 20s is unusually long",
+		"election_timeout: 19s":                 "",
+		"election_timeout: 20s":                 "election_timeout: 20s is unusually long",
+		"sync_mib_per_s: 1000":                  "",
+		"sync_mib_per_s: 1.000": "file, line 4: sync_mib_per_s: 1.000 means 1, because the dot is a decimal point; " +
+			"write 1 or 1000",
+
 		"second_addr: fd00::1\nsecond_path_fallback: false": "",
 	} {
 		c := Default()
@@ -55,6 +65,23 @@ func TestReloadWarnsOfSettingsThatNeedARestart(t *testing.T) {
 	l.current.Store(new(Default()))
 	if got, err := l.Reload(func(Config) {}); err != nil || len(got.Warnings) != 1 {
 		t.Errorf("got %+v and %v, want one warning", got, err)
+	}
+}
+
+func TestReloadUpdatesTheWarningsAboutNumbers(t *testing.T) {
+	file := Default()
+	l := &Live{path: t.TempDir() + "/file", load: func(string) (Config, error) { return file, nil }}
+	l.current.Store(new(Default()))
+	for _, step := range []struct {
+		text string
+		want int
+	}{{"sync_mib_per_s: 1.000", 1}, {"sync_mib_per_s: 1000", 0}} {
+		check.Must(t, overlay(&file, "file", []byte(step.text)))
+		_, err := l.Reload(func(Config) {})
+		check.Must(t, err)
+		if got := l.Current().Warnings(); len(got) != step.want {
+			t.Errorf("%s: got %q, want %d warnings", step.text, got.Texts(), step.want)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package yamlfile
 
 import (
+	"cmp"
 	"encoding"
 	"fmt"
 	"reflect"
@@ -18,7 +19,10 @@ var standardTags = []string{"!!null", "!!bool", "!!str", "!!int", "!!float", "!!
 
 // normalizer converts a document, in place, to the form that the decoder reads into a Go type without losing anything.
 // It collects a problem for each part that has no such form, such as an unknown key.
-type normalizer struct{ problems []string }
+type normalizer struct {
+	problems []string
+	warnings []Warning
+}
 
 func (z *normalizer) problemf(n *yaml.Node, format string, args ...any) {
 	if len(z.problems) < maxProblems {
@@ -123,6 +127,7 @@ func (z *normalizer) normalizeMapping(n *yaml.Node, t reflect.Type, outer string
 
 	fields := fieldsOf(t)
 	seen := make(map[string]int, len(n.Content)/2)
+	var above entry // the last one that is in its proper place
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		at, key, value := n.Content[i], resolve(n.Content[i]), n.Content[i+1]
 		if key.Kind != yaml.ScalarNode {
@@ -139,15 +144,20 @@ func (z *normalizer) normalizeMapping(n *yaml.Node, t reflect.Type, outer string
 		switch {
 		case key.ShortTag() == "!!merge":
 			z.normalizeMerge(resolve(value), t, outer)
+		case t.Kind() == reflect.Map && isOptionOf(t.Elem(), key.Value, resolve(value)):
+			z.problemf(at, "%.80s is an option, not an entry of %.80s; indent it below %.80s",
+				key.Value, outer, cmp.Or(above.key, "the name of an entry"))
 		case t.Kind() == reflect.Map:
+			above = entry{key.Value, value}
 			if isNull(key) {
 				key.Tag = "!!str" // the decoder would drop the entry of a guest named null
 			}
 			z.normalize(value, t.Elem(), key.Value)
 		case known:
+			above = entry{key.Value, value}
 			z.normalize(value, field, key.Value)
 		default:
-			z.problemf(at, "there is no key %.80s%s", key.Value, suggestion(key.Value, fields))
+			z.problemf(at, "there is no key %.80s%s", key.Value, hint(key.Value, fields, above))
 		}
 	}
 }

@@ -1,8 +1,10 @@
 package yamlfile
 
 import (
+	"fmt"
 	"math"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -22,7 +24,7 @@ func (z *normalizer) normalizeScalar(n *yaml.Node, t reflect.Type, key string) {
 	switch {
 	case t == reflect.TypeFor[time.Duration]():
 		if _, err := days.ParseDuration(text); err != nil {
-			z.problemf(n, "`%.40s` is not a time such as 30s or 12h", n.Value)
+			z.badDuration(n, text)
 		}
 		retag(n, "!!str", days.Expand(text))
 	case t.Kind() == reflect.Bool:
@@ -38,10 +40,28 @@ func (z *normalizer) normalizeScalar(n *yaml.Node, t reflect.Type, key string) {
 			z.problemf(n, "%.80s must be a whole number, not %.40q", key, n.Value)
 		case overflows(zero, value):
 			z.problemf(n, "%.80s is out of range: %d", key, value)
+		case dottedThousands.MatchString(text):
+			z.warnings = append(z.warnings, Warning{
+				Line:   n.Line,
+				Text:   fmt.Sprintf("%.80s: %s means %d, because the dot is a decimal point", key, text, value),
+				Advice: fmt.Sprintf("write %d or %[1]d000", value),
+			})
 		}
 		retag(n, "!!int", strconv.FormatInt(value, 10))
 	}
 }
+
+// badDuration records that text, the trimmed value of n, is not a duration.
+func (z *normalizer) badDuration(n *yaml.Node, text string) {
+	if _, err := days.ParseDuration(text + "ms"); err == nil {
+		z.problemf(n, "`%.40s` is not a time; add a unit, as in %.40[1]sms or %.40[1]ss", text)
+		return
+	}
+	z.problemf(n, "`%.40s` is not a time such as 500ms, 30s or 12h", n.Value)
+}
+
+// dottedThousands matches a whole number that means a thousand times as much where a dot separates thousands.
+var dottedThousands = regexp.MustCompile(`^[1-9]\d{0,2}\.000$`)
 
 var booleans = map[string]bool{
 	"true": true, "yes": true, "y": true, "on": true, "false": false, "no": false, "n": false, "off": false,

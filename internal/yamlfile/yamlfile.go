@@ -35,24 +35,37 @@ const maxError = 1000
 // unknown or repeated key, a second document and a value of the wrong kind are errors, and so is a text beyond the
 // limits. An error is one line, and names the line of the text.
 func Decode(text []byte, to any) error {
-	err := decodeStrictly(text, to)
+	_, err := DecodeWithWarnings(text, to)
+	return err
+}
+
+// Warning describes a value that is valid, but may not mean what its author thinks.
+type Warning struct {
+	Line   int
+	Text   string // begins with the key
+	Advice string
+}
+
+// DecodeWithWarnings is like Decode, but also returns the warnings about a valid text.
+func DecodeWithWarnings(text []byte, to any) ([]Warning, error) {
+	var z normalizer
+	err := z.decode(text, to)
 	if err == nil {
-		return nil
+		return z.warnings, nil
 	}
 	if several, ok := errors.AsType[*yaml.TypeError](err); ok {
 		err = errors.New(strings.Join(several.Errors, "; "))
 	}
-	return errors.New(safetext.Line(err.Error()+encodingHint(text), maxError))
+	return nil, errors.New(safetext.Line(err.Error()+encodingHint(text), maxError))
 }
 
-// decodeStrictly is Decode without the formatting of its error.
-func decodeStrictly(text []byte, to any) error {
+// decode is Decode without the formatting of its error.
+func (z *normalizer) decode(text []byte, to any) error {
 	root, err := parse(text)
 	if err != nil || root == nil {
 		return err
 	}
 
-	var z normalizer
 	z.normalize(root, reflect.TypeOf(to), "the file")
 	if len(z.problems) > 0 {
 		return errors.New(strings.Join(z.problems, "; "))

@@ -66,7 +66,8 @@ func Read(from io.Reader) (f File, err error) {
 	if err != nil {
 		return f, err
 	}
-	if err := yamlfile.Decode(text, &f); err != nil {
+	ambiguous, err := yamlfile.DecodeWithWarnings(text, &f)
+	if err != nil {
 		return f, err
 	}
 	if f.Guests == nil { // with --prune, a truncated file would unprotect all guests
@@ -79,6 +80,9 @@ func Read(from io.Reader) (f File, err error) {
 		}
 	}
 	f.Warnings = f.warnings(text)
+	for _, w := range ambiguous {
+		f.Warnings = append(f.Warnings, fmt.Sprintf("line %d: %s; %s", w.Line, w.Text, w.Advice))
+	}
 	return f, nil
 }
 

@@ -14,6 +14,7 @@ func TestProbableMistakesGetAWarning(t *testing.T) {
 		"{after_timeout: 1m, max_restarts: }":  "",
 		"{max_restarts: 0}":                    `line 2: "a": max_restarts: 0 is ignored`,
 		"\n    after_timeout: 0s":              `line 3: "a": after_timeout: 0 is ignored`,
+		"{max_pause: 1.000}":                   "line 2: max_pause: 1.000 means 1, because the dot is a decimal point; write 1 or 1000",
 		"{probe_failures: 0}":                  "probe_failures: 0",
 		"&x {max_pause: 0}\n  b: {<<: *x}":     `line 3: "b": max_pause: 0`,
 		"{probe: agent, probe_interval: 500m}": "8h20m0s is unusually long",
