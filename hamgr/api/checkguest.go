@@ -4,10 +4,11 @@ import (
 	"context"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // checkGuest handles hamgr check GUEST for a running guest. It runs admission with the options in q, unless the guest
-// is protected already.
+// is protected already. In that case, it checks whether the guest could change to the mode in q.
 func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, measure bool) (any, error) {
 	domain := q.Domain
 	ctx, cancel := context.WithTimeout(request, preflightTimeout)
@@ -23,9 +24,13 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 	p, protected := st.Protections[domain]
 	a := &admission{Server: s, st: st, q: q, p: p}
 	if !protected {
-		if a.p, err = s.policyOf(q, st); err != nil {
-			return nil, err
-		}
+		a.p, err = s.policyOf(q, st)
+	} else if q.Mode != "" {
+		a.p.Mode = q.Mode
+		err = checkOptions(a.p)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if a.p.Primary, a.info, err = s.find(ctx, st, domain); err != nil {
 		return nil, err
@@ -35,12 +40,17 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 	summary := "running on " + a.p.Primary
 	if protected {
 		summary += ", " + string(p.Phase)
+		refusal = s.mayChangeMode(ctx, p, q.Mode)
 	} else if refusal = a.run(ctx); refusal == nil {
 		summary += ", can be replicated to " + a.p.Backup
 	}
-	rows := append([]apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: summary}},
-		a.rows(ctx, refusal)...)
-	if measure && !protected && refusal == nil && a.p.Backup != "" {
+	rows := []apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: summary}}
+	if q.Mode != "" {
+		rows = append(rows, apiv1.CheckResult{Name: apiv1.ModeRow, OK: true, Detail: "checked for " + string(q.Mode) + " mode"})
+	}
+	rows = append(rows, a.rows(ctx, refusal)...)
+	// The prediction is for buffer mode, the only one that holds packets.
+	if measure && !protected && refusal == nil && a.p.Backup != "" && a.p.Mode == core.Buffer {
 		rows = append(rows, s.predictOverhead(request, a.p.Primary, a.p)...)
 	}
 	return rows, nil

@@ -19,7 +19,8 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 	info, node, name := a.info, a.p.Primary, shell.Arg(a.p.Domain)
 
 	blockers := findingsOf(info).Checkpoints
-	if refusal != nil && len(blockers) == 0 { // Otherwise the refusal only repeats the blockers.
+	// Otherwise the refusal only repeats the blockers, which are those of the modes with checkpoints.
+	if refusal != nil && (len(blockers) == 0 || a.p.Mode == core.ModeRestart) {
 		e := apiv1.AsError(refusal)
 		add("protection", false, e.Message, e.Advice)
 	}

@@ -18,3 +18,6 @@ type CheckResult struct {
 // GuestRow returns the name of the first CheckResult for a guest. An older node ignores the guest in the request and
 // checks itself, which a client can tell by the absence of this row.
 func GuestRow(domain string) string { return "guest " + domain }
+
+// ModeRow is the name of the CheckResult that confirms the mode in the request. An older node ignores the mode.
+const ModeRow = "mode"

@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"net/url"
+	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // CheckGuest lists what prevents the protection of a running guest on any host, and what slows its checkpoints.
@@ -21,6 +23,9 @@ func (c *Client) MeasureGuest(ctx context.Context, domain string) ([]apiv1.Check
 type CheckOptions struct {
 	Measure    bool // as MeasureGuest
 	CopyShared bool // check it as for apiv1.ProtectRequest.CopyShared; an older node ignores this
+
+	// Mode, if not empty, checks the guest for that mode, even if it is protected. An older node causes an error.
+	Mode core.Mode
 }
 
 // CheckGuestWith is CheckGuest with options.
@@ -32,7 +37,14 @@ func (c *Client) CheckGuestWith(ctx context.Context, domain string, o CheckOptio
 	if o.CopyShared {
 		options += "&copy-shared"
 	}
-	return c.checkGuest(ctx, domain, options)
+	if o.Mode == "" {
+		return c.checkGuest(ctx, domain, options)
+	}
+	rows, err := c.checkGuest(ctx, domain, options+"&mode="+url.QueryEscape(string(o.Mode)))
+	if err == nil && !slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return r.Name == apiv1.ModeRow }) {
+		return nil, c.tooOld(ctx, "check a mode for")
+	}
+	return rows, err
 }
 
 func (c *Client) checkGuest(ctx context.Context, domain, options string) ([]apiv1.CheckResult, error) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"testing"
 
@@ -29,5 +30,26 @@ func TestCheckGuestSendsItsOptions(t *testing.T) {
 				t.Errorf("got the query %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestCheckGuestNoticesThatAnOlderNodeIgnoresTheMode(t *testing.T) {
+	guest := apiv1.CheckResult{Name: apiv1.GuestRow("web1")}
+	for want, response := range map[string]any{
+		"<nil>": []apiv1.CheckResult{guest, {Name: apiv1.ModeRow}},
+		"hamgr on h2 is too old to check a mode for a guest": []apiv1.CheckResult{guest},
+		"hamgr on h2 is too old to check a guest":            []apiv1.CheckResult{},
+	} {
+		host, _ := fakeHost(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.RawQuery != "domain=web1&measure&mode=restart" {
+				healthyHost(w, r)
+				return
+			}
+			_ = json.NewEncoder(w).Encode(response)
+		})
+		_, err := NewClient(host.URL, nil).CheckGuestWith(t.Context(), "web1", CheckOptions{Measure: true, Mode: "restart"})
+		if got := fmt.Sprint(err); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }
