@@ -42,7 +42,7 @@ func (j *backupJob) addFlags(c *cobra.Command) {
 
 	f.BoolVar(&j.restore, "restore", false, `restore the guest, like "hamgr restore"`)
 	j.addRestoreFlags(c)
-	for _, name := range []string{"systemd-instance", "trust-definition", "skip-firmware"} {
+	for _, name := range append([]string{"systemd-instance", "restore"}, restoreFlags...) {
 		_ = f.MarkHidden(name)
 	}
 	for _, other := range []string{"since", "freeze", "nbd", "all", "once-per", "nightly"} {

@@ -19,8 +19,8 @@ available. Three managers tolerate one failure, and five tolerate two.
 By default the cluster selects its managers automatically: the first three hosts, or five once there are seven hosts. It
 replaces a manager that is drained or has been unreachable for a minute, if another host is available.
 
-Adding or removing a manager by hand turns automatic selection off. It is also off in clusters that were created by an
-earlier release or that list managers in their configuration. Run hamgr manager auto to turn it on.`,
+Adding or removing a manager by hand turns automatic selection off. It is also off in clusters that list managers in their
+configuration. hamgr manager list shows whether it is on, and hamgr manager auto turns it on.`,
 	}, &cobra.Command{
 		Use: "list", Short: "List the managers", Args: cobra.NoArgs,
 		Example: "  hamgr manager list\n  hamgr manager list -o json",

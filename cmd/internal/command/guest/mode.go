@@ -33,7 +33,7 @@ func (a *app) mode() *cobra.Command {
 		Use: "mode <guest> <buffer|checkpoint|restart>", Args: cobra.ExactArgs(2),
 		Short:   "Change the protection mode of a running guest",
 		Long:    aboutModes,
-		Example: "  hamgr mode web1 checkpoint\n  hamgr mode web1 buffer",
+		Example: "  hamgr mode web1 buffer\n  hamgr mode web1 restart",
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			if len(args) == 1 {
 				return modes, cobra.ShellCompDirectiveNoFileComp
