@@ -16,11 +16,20 @@ import (
 // networkTimeout is how long the local daemon may take to restore the network of an unprotected guest.
 const networkTimeout = 20 * time.Second
 
-// unprotect asks the cluster to unprotect this host's guests, and waits until their network is restored.
+// unprotect asks the cluster to unprotect this host's guests, and waits until their network is restored. If one of
+// the named guests cannot be released here, none is.
 func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 	var errs []error
-	names := r.names
-	if len(names) == 0 {
+	var guests []apiv1.ProtectionStatus
+	for _, name := range r.names {
+		p, err := releasable(s, name)
+		guests, errs = append(guests, p), append(errs, err)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+
+	if len(r.names) == 0 {
 		held, err := agent.Held(ctx, r.host)
 		if err != nil {
 			return err
@@ -32,31 +41,36 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 		}
 		for _, p := range s.Protections {
 			if p.Primary == s.Node && !p.Function && p.Phase != core.Lost {
-				names = append(names, p.Domain)
+				guests = append(guests, p)
 			}
 		}
 	}
-	for _, name := range names {
-		errs = append(errs, r.unprotectOne(ctx, s, name))
+	for _, p := range guests {
+		errs = append(errs, r.unprotectOne(ctx, p))
 	}
 	return errors.Join(errs...)
 }
 
-// unprotectOne ends the protection of a guest that runs on this host, and adds it to r.released.
-func (r *releaser) unprotectOne(ctx context.Context, s apiv1.Status, name string) error {
+// releasable returns the status of a guest, or an error unless it is protected and runs on this host.
+func releasable(s apiv1.Status, name string) (apiv1.ProtectionStatus, error) {
 	p, err := s.Guest(name)
 	switch {
 	case err != nil:
-		return err
+		return p, err
 	case p.Primary != s.Node:
-		return apiv1.Failure(apiv1.CodeConflict,
+		return p, apiv1.Failure(apiv1.CodeConflict,
 			"run this command on that host, or run hamgr unprotect "+shell.Arg(name),
 			"%s runs on %s", name, p.Primary)
 	case p.Phase == core.Lost:
-		return apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it",
+		return p, apiv1.Failure(apiv1.CodeConflict, "hamgr explain "+shell.Arg(name)+" shows how to start it",
 			"%s is not running", name)
 	}
+	return p, nil
+}
 
+// unprotectOne ends the protection of a guest that runs on this host, and adds it to r.released.
+func (r *releaser) unprotectOne(ctx context.Context, p apiv1.ProtectionStatus) error {
+	name := p.Domain
 	if _, err := r.app.Client().Unprotect(ctx, name, false); err != nil {
 		return err
 	}

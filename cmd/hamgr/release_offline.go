@@ -14,11 +14,17 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // releaseOffline implements hamgr release without a leader. daemonRunning says whether the local daemon is responding.
 func (r *releaser) releaseOffline(ctx context.Context, daemonRunning bool) error {
+	for _, name := range r.names { // Any other error concerns only that guest, and mayRunHere reports it.
+		if _, err := r.host.Inspect(ctx, name); errors.Is(err, virt.ErrNoDomain) {
+			return err
+		}
+	}
 	changes, err := node.ReadChanges(r.cfg.DataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		fmt.Fprintln(r.app.ErrOut, "warning:", err)

@@ -39,6 +39,9 @@ func (a *App) Inventory(ctx context.Context) (inv Inventory, err error) {
 	return inv, err
 }
 
+// AllHostsAreUp reports whether no host is known to be unreachable.
+func (inv Inventory) AllHostsAreUp() bool { return len(inv.unreachable) == 0 }
+
 // NoSuchGuest returns the error for a name that is not in the inventory.
 func (inv Inventory) NoSuchGuest(name string) *apiv1.Error {
 	advice := cmp.Or(apiv1.DidYouMean(name, inv.Guests), "run hamgr status --all to list all guests")

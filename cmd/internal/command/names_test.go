@@ -32,3 +32,9 @@ func TestMistypedNames(t *testing.T) {
 	s.Nodes[2].State = "silent"
 	n.Want(t, 3, "", "no reachable host has a guest with that name (unreachable: h3)", "status", "db1")
 }
+
+func TestAllHostsAreUp(t *testing.T) {
+	if !(Inventory{}).AllHostsAreUp() || (Inventory{unreachable: []string{"h3"}}).AllHostsAreUp() {
+		t.Error("AllHostsAreUp does not follow the unreachable hosts")
+	}
+}

@@ -62,7 +62,7 @@ func plainUsageError(c *cobra.Command, err error) error {
 		if given < bound {
 			return fmt.Errorf("missing argument; usage: %s", c.UseLine())
 		}
-		return fmt.Errorf("too many arguments; usage: %s", c.UseLine())
+		return withHint("too many arguments; usage: "+c.UseLine(), listHint(c))
 	}
 	if m := unknownCommand.FindStringSubmatch(text); m != nil {
 		return unknownWord(c, m[1])
@@ -79,7 +79,7 @@ func plainUsageError(c *cobra.Command, err error) error {
 // unknownWord reports a quoted word that is neither a subcommand nor an argument of c.
 func unknownWord(c *cobra.Command, quoted string) error {
 	if !c.HasSubCommands() {
-		return fmt.Errorf("unexpected argument %s; usage: %s", quoted, c.UseLine())
+		return withHint("unexpected argument "+quoted+"; usage: "+c.UseLine(), listHint(c))
 	}
 	var names []string
 	for _, sub := range c.Commands() {
@@ -96,6 +96,19 @@ func unknownWord(c *cobra.Command, quoted string) error {
 		hint = cmp.Or(hint, "did you mean "+strings.Join(similar, " or ")+"?")
 	}
 	return withHint("unknown command "+quoted, hint)
+}
+
+// listHint says how to pass several values, if a flag that takes them was given. Values after a space become arguments.
+func listHint(c *cobra.Command) (hint string) {
+	c.Flags().Visit(func(f *pflag.Flag) {
+		switch f.Value.Type() {
+		case "stringSlice":
+			hint = "separate the values of --" + f.Name + " with commas, without spaces"
+		case "stringArray":
+			hint = "repeat --" + f.Name + " for each value"
+		}
+	})
+	return hint
 }
 
 func withHint(problem, hint string) error {

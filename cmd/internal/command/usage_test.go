@@ -1,7 +1,10 @@
 package command
 
 import (
+	"strings"
 	"testing"
+
+	"github.com/spf13/cobra"
 )
 
 func TestUsageErrorsArePlain(t *testing.T) {
@@ -52,5 +55,30 @@ func TestUsage(t *testing.T) {
 	n.Want(t, 0, `"go": "go1`, "", "version", "-o", "json")
 	if len(n.Asked) > 0 {
 		t.Errorf("got the requests %q, want none", n.Asked)
+	}
+}
+
+func TestExtraArgumentAfterAListFlag(t *testing.T) {
+	for _, c := range []struct{ line, want string }{
+		{"list --without h1 h2", "; separate the values of --without with commas, without spaces"},
+		{"list --allow h1 h2", "; repeat --allow for each value"},
+		{"one x --without h1 h2", "; separate the values of --without with commas, without spaces"},
+		{"one x --name h1 h2", "[flags]"},
+	} {
+		var out strings.Builder
+		a := &App{Out: &out, ErrOut: &out}
+		root := a.Root(func(*App) (list []*cobra.Command) {
+			for use, args := range map[string]cobra.PositionalArgs{"list": cobra.NoArgs, "one": cobra.ExactArgs(1)} {
+				sub := &cobra.Command{Use: use, Args: args, Run: func(*cobra.Command, []string) {}}
+				sub.Flags().StringSlice("without", nil, "")
+				sub.Flags().StringArray("allow", nil, "")
+				sub.Flags().String("name", "", "")
+				list = append(list, sub)
+			}
+			return list
+		})
+		if code := a.Run(t.Context(), root, strings.Fields(c.line)); code != 2 || !strings.Contains(out.String(), c.want+"\n") {
+			t.Errorf("%s: got exit code %d and %q, want 2 and %q", c.line, code, &out, c.want)
+		}
 	}
 }

@@ -22,6 +22,7 @@ func (a *app) protect() *cobra.Command {
 	var o waitOptions
 	var epoch, afterLimit time.Duration
 	var mode, input, loss string
+	var lists []*listFlag
 	c := &cobra.Command{
 		Use: "protect <guest> ...", Args: cobra.MinimumNArgs(1),
 		Short: "Protect guests against host failure",
@@ -32,13 +33,17 @@ The guest stays protected until you run hamgr unprotect or virsh undefine. If it
 starts.
 
 Run the command again to change the options of a protected guest. Only --backup, --input and --copy-shared cannot be
-changed. Options that you omit keep their values, and the replica is kept unless you change to or from restart mode.`,
+changed. Options that you omit keep their values, and the replica is kept unless you change to or from restart mode.
+
+With several guests, the names are checked first, and nothing is changed if one of them does not exist. Separate the
+values of --unbuffered and --after with commas, because a word after a space is the name of another guest.`,
 		Example: `  hamgr protect web1
   hamgr protect web1 db1 mail
   hamgr protect web1 --backup h2 --epoch 10ms
   hamgr protect web2 --anti-affinity web
   hamgr protect web1 --after db1 --prefer h1
   hamgr protect pbx --unbuffered udp:10000-20000
+  hamgr protect router --unbuffered bfd,vrrp
   hamgr protect web1 --probe http://10.0.0.5/ready
   hamgr protect web1 --probe agent --on-failure restart
   hamgr protect web1 --wait=false
@@ -71,6 +76,11 @@ changed. Options that you omit keep their values, and the replica is kept unless
 			if len(args) > 1 && q.Probe != nil && q.Probe.URL != core.AgentProbe {
 				return apiv1.Failure(apiv1.CodeBadRequest, "protect the guests one at a time, or use --probe agent",
 					"--probe %s cannot be used for several guests", q.Probe.URL)
+			}
+			if len(args) > 1 {
+				if err := a.checkGuests(cmd, args, q.After, lists...); err != nil {
+					return err
+				}
 			}
 			return a.ForEachGuest(cmd, args, func(shared *command.App, guest string) error {
 				a := &app{shared}
@@ -106,6 +116,7 @@ changed. Options that you omit keep their values, and the replica is kept unless
 		"preferred host, used by hamgr balance (default: the host where the guest was protected or last moved)")
 	_ = c.RegisterFlagCompletionFunc("prefer", a.CompleteNodes)
 	_ = c.RegisterFlagCompletionFunc("after", a.CompleteProtected)
+	lists = []*listFlag{trackList(c, "unbuffered", "udp:10000-20000,bfd"), trackList(c, "after", "db1,db2")}
 	probe.add(c)
 	f.BoolVar(&q.LoseNewer, "lose-newer-writes", false,
 		"protect the guest even if it is running from outdated disks; the newer disks are kept on their host")

@@ -38,9 +38,12 @@ rehearsal clears.`,
 					"invalid --timeout %v: must be a whole number of seconds", limit)
 			}
 			if all {
-				if guests, err = a.runningGuests(cmd.Context()); err != nil {
-					return err
-				}
+				guests, err = a.runningGuests(cmd.Context())
+			} else if len(guests) > 1 {
+				err = a.checkProtected(cmd.Context(), guests)
+			}
+			if err != nil {
+				return err
 			}
 
 			results, status := []apiv1.Rehearsal{}, 0
@@ -79,6 +82,19 @@ func (a *app) runningGuests(ctx context.Context) (names []string, err error) {
 		}
 	}
 	return names, err
+}
+
+// checkProtected returns an error if one of the guests is known not to be protected. Without a current status, that is
+// left to the request for each guest.
+func (a *app) checkProtected(ctx context.Context, guests []string) error {
+	if s, err := a.LoadedStatus(ctx); err == nil && s.Stale == nil {
+		for _, guest := range guests {
+			if _, err := s.Guest(guest); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // rehearseOne starts a rehearsal and polls until it has a result. The backup host enforces the time limits.

@@ -72,7 +72,8 @@ With --auto 1..3, hamgr starts more copies automatically when the active guests 
 
 func (a *app) scaleReplace() *cobra.Command {
 	var o scaleOptions
-	c := a.scaleChange(&cobra.Command{
+	var c *cobra.Command
+	c = a.scaleChange(&cobra.Command{
 		Use: "replace <group or guest> <copy>", Short: "Replace a guest with a copy", Args: cobra.ExactArgs(2),
 		Long: `Replace a guest with a copy, without dropping connections. hamgr starts the copy and sends all new flows
 to it. When the last existing flow has finished, hamgr announces the copy on the network and shuts down the original.
@@ -87,6 +88,8 @@ Some flows, such as tunnels and NTP, never finish. Use --deadline to drop them a
 		g, err := a.Client().ScaleGroup(ctx, group)
 		if command.ExitCode(err) == command.ExitNotFound { // the name is a guest's, so a group of that name is created
 			g, err = a.createGroup(ctx, o, group, []string{group, replacement})
+		} else if err == nil {
+			warnOfUnusedOptions(a.ErrOut, c, group)
 		}
 		return g, apiv1.ScaleRequest{Serve: []string{replacement}, Replace: true}, err
 	})

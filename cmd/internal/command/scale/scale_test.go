@@ -63,3 +63,39 @@ func TestScaleUsage(t *testing.T) {
 	n.Want(t, 0, "fw   NODE  STATE     HEARD  NEW FLOWS  FLOWS  OLD  CPU", "", "scale", "status")
 	n.Want(t, 0, `"serve": [`, "", "scale", "status", "-o", "json")
 }
+
+func TestReplaceChecksTheDeadlineBeforeItStartsACopy(t *testing.T) {
+	n := newNode(t)
+	n.Want(t, 2, "", "invalid --deadline -1h0m0s", "scale", "replace", "fw1", "fw2", "--deadline=-1h")
+	if len(n.Asked) > 0 {
+		t.Errorf("got the requests %q, want none", n.Asked)
+	}
+}
+
+func TestReplaceInAnExistingGroup(t *testing.T) {
+	for flag, want := range map[string]struct{ warning, request string }{
+		"--deadline=500ms":    {"", `,"deadline_s":1}`},
+		"--deadline=0":        {"", "}"},
+		"--own=fw2=192.0.2.7": {"warning: --own is ignored, because the scale group fw already exists\n", "}"},
+		"--nat=br0":           {"--nat is ignored", "}"},
+		"--observe=1m":        {"--observe is ignored", "}"},
+		"--watch=1m":          {"--watch is ignored", "}"},
+	} {
+		n := newNode(t)
+		g := []any{firewalls(func(*apiv1.ScaleGroup) {})}
+		n.Answers["GET /v1/scale-groups/fw"], n.Answers["PATCH /v1/scale-groups/fw"] = g, g
+		code, _, got := n.Hamgr(t, "scale", "replace", "fw", "fw2", "--wait=false", flag)
+		sent := n.Count(`PATCH /v1/scale-groups/fw {"serve":["fw2"],"replace":true` + want.request)
+		if code != 0 || sent != 1 || !strings.Contains(got, want.warning) || (got == "") != (want.warning == "") {
+			t.Errorf("%s: got exit code %d, %q and the requests %q, want %+v", flag, code, got, n.Asked, want)
+		}
+	}
+}
+
+func TestReplaceDoesNotAssumeThatAnUnreadableGroupExists(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/scale-groups/fw"] = []any{apiv1.Failure(apiv1.CodeFailed, "", "it is broken")}
+	if code, _, got := n.Hamgr(t, "scale", "replace", "fw", "fw2", "--nat=br0"); code != 1 || strings.Contains(got, "exists") {
+		t.Errorf("got exit code %d and %q, want only the error", code, got)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -27,11 +28,15 @@ func (a *app) scaleChange(c *cobra.Command, prepare scaleRequestFunc) *cobra.Com
 	var deadline time.Duration
 	var follow, detach bool
 	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if deadline < 0 { // This is checked here, because prepare may create a group and start a copy.
+			return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 4h",
+				"invalid --deadline %v: must not be negative", deadline)
+		}
 		g, q, err := prepare(cmd.Context(), args)
 		if err != nil {
 			return err
 		}
-		q.DeadlineSeconds = int(deadline / time.Second)
+		q.DeadlineSeconds = int(math.Ceil(deadline.Seconds())) // A fraction must not become 0, which means never.
 		return a.followScale(cmd.Context(), g, q, follow && !detach)
 	}
 	c.Flags().DurationVar(&deadline, "deadline", 0,

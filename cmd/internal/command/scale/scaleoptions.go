@@ -3,6 +3,7 @@ package scale
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -29,6 +30,15 @@ func (o *scaleOptions) addFlags(c *cobra.Command) {
 		"address that belongs to a single guest and always reaches it, such as fw2=192.0.2.7")
 	c.Flags().StringVar(&o.q.ClientSide, "nat", "",
 		"client-side bridge, for guests that perform NAT; specify each guest's external address with --own")
+}
+
+// warnOfUnusedOptions names the flags of c that were given for a group that already exists.
+func warnOfUnusedOptions(w io.Writer, c *cobra.Command, group string) {
+	for _, name := range []string{"observe", "watch", "own", "nat"} {
+		if c.Flags().Changed(name) {
+			fmt.Fprintf(w, "warning: --%s is ignored, because the scale group %s already exists\n", name, group)
+		}
+	}
 }
 
 func (a *app) createGroup(
