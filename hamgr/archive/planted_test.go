@@ -63,26 +63,36 @@ func TestBackupFailsIfItsDirectoryIsReplacedWithALink(t *testing.T) {
 
 // Each check of the hidden directory fails in turn, including the one before QEMU's user is given access to it.
 func TestBackupIsNotPublishedIfItsDirectoryCannotBeChecked(t *testing.T) {
-	for failing, checks := 1, 1; failing <= checks; failing++ {
-		dir := t.TempDir()
-		var b Backup
-		var err error
-		checks = 0
-		check.Must(t, inject.Files(dir, func(c inject.Call) unix.Errno {
+	for failing := 1; ; failing++ {
+		dir, checks := t.TempDir(), 0
+		fail := func(c inject.Call) unix.Errno {
 			if c.Name == "stat" && isPartial(c.Path) && filepath.Dir(c.Path) == "." {
 				if checks++; checks == failing {
 					return unix.EIO
 				}
 			}
 			return 0
-		}, func() { b, err = Write(t.Context(), dir, newGuest().source(), options(nil)) }))
+		}
+		var b Backup
+		var err, setUp error
+		// Only the calls of one goroutine are intercepted, and write starts its own.
+		_, _ = write(t.Context(), dir, newGuest().source(), options(nil), func(p *partial) error {
+			setUp = errors.Join(p.copyDisk(t.Context(), 0), inject.Files(dir, fail, func() { b, err = p.publish(t.Context()) }))
+			return errors.New("do not publish it again")
+		})
+		check.Must(t, setUp)
+		if checks == 0 {
+			t.Fatal("the directory was never checked")
+		}
 
 		if err != nil {
 			wantError(t, fmt.Sprint("check ", failing), err, unix.EIO.Error())
 			wantEntries(t, dir, 0)
-			checks = failing + 1
 		} else if info, err := os.Stat(b.Dir); err != nil || info.Mode().Perm() != 0o711 {
 			t.Errorf("check %d: got %v (%v), want a directory that QEMU can traverse", failing, info, err)
+		}
+		if checks < failing {
+			return
 		}
 	}
 }
