@@ -253,4 +253,10 @@ func TestRunLooksAfterPoolsAndAbandonedMoves(t *testing.T) {
 	})
 	cancel()
 	check.Must(t, check.Receive(t, ended, "Run returns"))
+
+	sockets, err := os.ReadFile("/proc/self/net/netlink") // The fourth column has the subscriptions.
+	check.Must(t, err)
+	if a.node.Links == nil || strings.Contains(string(sockets), " 00000001 ") {
+		t.Errorf("got the cache %v and the sockets\n%swant a cache of devices that was closed", a.node.Links, sockets)
+	}
 }

@@ -52,9 +52,6 @@ func (s *sender) gather(ctx context.Context) {
 		if !urgent.IsZero() {
 			limit = min(s.gatherFor, time.Until(urgent.Add(maxGathers*s.gatherFor)))
 		}
-		if limit <= 0 {
-			return
-		}
 		select {
 		case <-s.queue.wake:
 		case <-time.After(limit):

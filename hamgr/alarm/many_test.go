@@ -2,6 +2,7 @@ package alarm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -322,4 +324,110 @@ func TestForecastsAreRenewed(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestWhichResolutionsWaitForOthers(t *testing.T) {
+	solo := func(count int, stage Stage) []Notice {
+		return slices.Repeat([]Notice{{Type: Solo, Stage: stage}}, count)
+	}
+	many := solo(summaryFrom, Begins)
+	for name, c := range map[string]struct {
+		queued, active []Notice
+		want           bool
+	}{
+		"nothing":          {nil, many, false},
+		"one of many":      {solo(1, Ends), many, true},
+		"all but the last": {solo(summaryFrom-1, Ends), many[:1], true},
+		"all":              {solo(summaryFrom, Ends), nil, false},
+		"one of a few":     {solo(1, Ends), many[:summaryFrom-2], false},
+		"a new alarm":      {solo(1, Begins), many, false},
+		"another type too": {append(solo(1, Ends), Notice{Type: Lost, Stage: Ends}), many, false},
+	} {
+		s := &sender{queue: &queue{list: c.queued}, lasting: func() []Notice { return c.active }}
+		if got := s.awaitsResolutions(); got != c.want {
+			t.Errorf("%s: waits: %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+// A new leader needs time for its first forecast, and has not seen the problem for as long as a new alarm requires.
+func TestNextLeaderKeepsTheAlarmsOfForecasts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, 1, func(a *Alarms) {
+			a.Shortages = func(core.State) []core.Shortage {
+				time.Sleep(5 * time.Second)
+				return []core.Shortage{{Node: "h2", Guests: []string{"web1"}}}
+			}
+		})
+		for _, want := range []string{"map[hamgr.host.room begins:1]", "map[]"} {
+			time.Sleep(2*neededAfter + 2*memoInterval)
+			if got := timely(t, s.take("webhook"), time.Second); got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
+			s.lead("h2")
+			time.Sleep(10 * time.Second)
+			s.lead("h3")
+		}
+	})
+}
+
+func TestNetworkFaultsReachTheReceivers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, 1, func(a *Alarms) {
+			a.Network = func() ([]core.Unfit, bool) { return []core.Unfit{{Node: "h1", Why: "no carrier"}}, true }
+		})
+		time.Sleep(time.Minute)
+		if got, want := timely(t, s.take("webhook"), time.Second), "map["+Network+" begins:1]"; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
+}
+
+// watchedCluster counts the watches that have not been stopped.
+type watchedCluster struct {
+	Cluster
+	watches atomic.Int32
+}
+
+func (c *watchedCluster) Watch() (<-chan struct{}, func()) {
+	c.watches.Add(1)
+	changed, _ := c.Cluster.Watch()
+	return changed, func() { c.watches.Add(-1) }
+}
+
+func TestFormerLeaderLeavesNoWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &watchedCluster{}
+		s := newSite(t, 1, func(a *Alarms) { c.Cluster, a.cluster = a.cluster, c })
+		s.lead("h2")
+		time.Sleep(time.Second)
+		if got := c.watches.Load(); got != 1 {
+			t.Errorf("got %d watches, want only the one that waits for the next election", got)
+		}
+	})
+}
+
+// An alarm without an event cannot be replayed, so the next leader has to find its problem again.
+func TestMemoOmitsAnUndeliveredAlarmWithoutAnEvent(t *testing.T) {
+	c := newAgreed(t)
+	l, s := queued(c, func(string) bool { return true })
+	l.network = func() ([]core.Unfit, bool) { return []core.Unfit{{Node: "h1", Why: "no carrier"}}, true }
+	l.follow(c.State())
+	for want := range 2 {
+		if got := l.memo(c.State()).Lasting; len(got) != want {
+			t.Errorf("got the active alarms %v after %d deliveries", got, want)
+		}
+		texts(s)
+	}
+}
+
+func TestSyslogReportsAMessageThatWasNotSent(t *testing.T) {
+	server, err := net.ListenPacket("udp", "127.0.0.1:0")
+	check.Must(t, err)
+	defer server.Close()
+	to := destination{Receiver: config.Receiver{Type: "syslog", URL: "udp://" + server.LocalAddr().String()}}
+	to.Node = strings.Repeat("h", 1<<16)
+	if err := to.deliver(t.Context(), hostFailure()...); !errors.Is(err, syscall.EMSGSIZE) {
+		t.Errorf("got %v, want that the datagram is too large", err)
+	}
 }

@@ -41,3 +41,20 @@ func TestSenderWithholdsMisleadingNotices(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyResolutionsAreRepeatedAfterTheirDelivery(t *testing.T) {
+	for stage, want := range map[Stage]int32{Ends: 2, Message: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSender(destination{Receiver: config.Receiver{Type: "alertmanager"}}, slog.New(slog.DiscardHandler))
+			var sent, noted atomic.Int32
+			s.transport = func(context.Context, ...Notice) error { sent.Add(1); return nil }
+			s.delivered, s.repeatEvery = func() { noted.Add(1) }, time.Second
+			s.add(Notice{Type: Solo, Stage: stage, Guest: "web1", Time: time.Now()}.identified())
+			go s.run(t.Context())
+			time.Sleep(1500 * time.Millisecond)
+			if sent.Load() != want || noted.Load() != 1 {
+				t.Errorf("%s: got %d requests and %d notes for the memo, want %d and 1", stage, sent.Load(), noted.Load(), want)
+			}
+		})
+	}
+}

@@ -114,3 +114,31 @@ func TestNextLeaderSendsWhatWasCollectedForASummary(t *testing.T) {
 		}
 	})
 }
+
+func TestHeadlineNamesTheWorstAlarmThatIsActive(t *testing.T) {
+	notice := func(typ, guest string, stage Stage) Notice {
+		return Notice{Type: typ, Stage: stage, Guest: guest}.identified()
+	}
+	for want, list := range map[string][]Notice{
+		Lost + " (": {
+			notice(Solo, "a", Begins), notice(Lost, "b", Begins), notice(Lost, "c", Begins), notice(Lost, "c", Ends),
+		},
+		Solo + " (": {notice(Lost, "b", Ends), notice(Solo, "a", Begins)},
+	} {
+		if got := summarize(list).text(); !strings.HasPrefix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestOnlyTheLinesOfALongSummaryAreShortened(t *testing.T) {
+	long := strings.Repeat("x", maxChatMessage/2)
+	for name, n := range map[string]Notice{
+		"a summary that fits": {summary: &summary{headline: "h", groups: []string{long, "a", "b", "c"}}},
+		"a single notice":     {Type: Solo, Stage: Begins, Guest: strings.Repeat("g\n"+long, 3)},
+	} {
+		if got := chatText(n, destination{}, slackEscapes); !strings.Contains(got, long) {
+			t.Errorf("%s: got %q, want its first long line in full", name, got)
+		}
+	}
+}

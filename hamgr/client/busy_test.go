@@ -67,3 +67,20 @@ func TestPeerWithoutConnectionIsUnreachable(t *testing.T) {
 		t.Errorf("got %v, want an error that shows that nothing was sent", err)
 	}
 }
+
+// The leader refuses a request as busy only if its origin will repeat it.
+func TestRequestSaysWhetherItIsRepeated(t *testing.T) {
+	server, _ := fakeHost(t, func(w http.ResponseWriter, r *http.Request) {
+		_ = json.NewEncoder(w).Encode(r.Header.Get(apiv1.Repeats) != "")
+	})
+	c := NewClient(server.URL, nil)
+	if said, err := Get[bool](t.Context(), c, "/v1/plan"); !said || err != nil {
+		t.Errorf("got %t and %v for the client's own request, want true", said, err)
+	}
+	for _, c.Repeats = range []bool{false, true} {
+		var said bool
+		if _, err := c.SendOn(t.Context(), http.MethodGet, "/v1/plan", nil, &said); said != c.Repeats || err != nil {
+			t.Errorf("got %t and %v for a forwarded request, want %t", said, err, c.Repeats)
+		}
+	}
+}

@@ -55,14 +55,14 @@ func (e *Endpoint) ConnectAPI(ctx context.Context, peer string) (http.RoundTripp
 		return nil, fmt.Errorf("%s does not answer: %w", peer, ctx.Err())
 	}
 
-	if c := p.take(); c != nil && e.admitted(c.conn.ConnectionState()) && c.ping(ctx) {
+	c := p.take()
+	if c != nil && e.admitted(c.conn.ConnectionState()) && c.ping(ctx) {
 		return c, nil
-	} else if c != nil && ctx.Err() != nil { // The caller has left, which says nothing about the other connections.
+	}
+	for ; c != nil; c = p.take() { // The older connections are no better.
 		c.http.Close()
-		return nil, fmt.Errorf("%s does not answer: %w", peer, ctx.Err())
-	} else if c != nil {
-		for ; c != nil; c = p.take() { // The older connections are no better.
-			c.http.Close()
+		if ctx.Err() != nil { // The caller has left, which says nothing about the other connections.
+			return nil, fmt.Errorf("%s does not answer: %w", peer, ctx.Err())
 		}
 	}
 
@@ -71,7 +71,7 @@ func (e *Endpoint) ConnectAPI(ctx context.Context, peer string) (http.RoundTripp
 		return nil, err
 	}
 	t := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
-	c := &pooledConn{conn: conn.(Conn), pool: p}
+	c = &pooledConn{conn: conn.(Conn), pool: p}
 	c.http, err = t.NewClientConn(context.Background(), "http", "hamgr:80") // The connection already provides TLS.
 	return c, err
 }

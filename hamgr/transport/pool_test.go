@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -23,6 +24,8 @@ type apiPeer struct {
 	opened, closed, requests atomic.Int32
 	// The connections up to this number drop all responses, like those of a host that has lost power.
 	deadUpTo atomic.Int32
+	// The next response says that its connection ends, like that of a server that is shutting down.
+	closesNext atomic.Bool
 }
 
 func newAPIPeer(t *testing.T) *apiPeer {
@@ -76,6 +79,10 @@ type numberedConn struct {
 func (c numberedConn) Write(b []byte) (int, error) {
 	if c.number <= c.peer.deadUpTo.Load() {
 		return len(b), nil
+	}
+	if c.peer.closesNext.Swap(false) {
+		_, err := c.Conn.Write(bytes.Replace(b, []byte("\r\n"), []byte("\r\nConnection: close\r\n"), 1))
+		return len(b), err
 	}
 	return c.Conn.Write(b)
 }
@@ -235,4 +242,12 @@ func TestInvalidRequestDoesNotLeakItsConnection(t *testing.T) {
 		t.Fatal("got a response to an invalid request, want an error")
 	}
 	p.want(1, 1, 0)
+}
+
+func TestConnectionThatEndsWithItsPingGetsNoRequest(t *testing.T) {
+	p := newAPIPeer(t)
+	p.call("/", 1)
+	p.closesNext.Store(true)
+	p.call("/", 1)
+	p.want(2, 1, 1)
 }

@@ -19,3 +19,13 @@ func TestEarlierCallsDoNotAffectTheResult(t *testing.T) {
 		}
 	}
 }
+
+// The limit is not zero, because the race detector makes a pool drop a quarter of its values.
+func TestInstancesAreReused(t *testing.T) {
+	out, key := make([]byte, 0, sha256.Size), make([]byte, 1)
+	sameKey := testing.AllocsPerRun(1000, func() { Append(out, key, nil) })
+	newKeys := testing.AllocsPerRun(1000, func() { key[0]++; Append(out, key, nil) })
+	if sameKey > newKeys/2 {
+		t.Errorf("got %.0f allocations with one key and %.0f with changing keys, want at most half", sameKey, newKeys)
+	}
+}

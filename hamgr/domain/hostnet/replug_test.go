@@ -40,3 +40,17 @@ func TestOnlyARecreatedBridgeLeavesOrphans(t *testing.T) {
 		}
 	}
 }
+
+// The master of a port of Open vSwitch is the datapath, which is older than the port's bridge.
+func TestPortThatWasDetachedFromItsDatapathIsNoOrphan(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("datapath")
+	host.Tap("tap0", "datapath")
+	host.Bridge("br0")
+	seen, nics := Attachments{}, []NIC{{Tap: "tap0", Bridge: "br0"}}
+	seen.Detached(nics)
+	runScript(host, "ip link set tap0 nomaster")
+	if got := seen.Orphans(nics); len(got) > 0 {
+		t.Errorf("got the orphans %v, want none while the bridge is the same", got)
+	}
+}

@@ -20,7 +20,10 @@ func TestDisabledLinks(t *testing.T) {
 
 func TestDisabledLinksOfAGuestWithoutInterfaces(t *testing.T) {
 	const metadata = `<metadata><devices><interface type='x'><target dev='other'/></interface></devices></metadata>`
-	for _, status := range []string{"", "<devices><interface ", "<domain>" + metadata + "<devices></devices></domain>"} {
+	for _, status := range []string{
+		"", "<devices><interface ", "<devices></interface>", "<devices><interface <</interface>",
+		"<domain>" + metadata + "<devices></devices></domain>",
+	} {
 		if got := parseDisabledLinks([]byte(status)); len(got) != 0 {
 			t.Errorf("got the links %v from %q, want none", got, status)
 		}

@@ -46,16 +46,16 @@ func (m *Memo[T]) get(now revision, read func() (T, error)) (T, error) {
 // InspectCached is Inspect for loops that poll a guest's definition. It asks libvirt only when a Memo would, so the
 // result's State and Reason may be outdated. The result is shared, and must not be changed.
 func (h *Host) InspectCached(ctx context.Context, name string) (Info, error) {
-	return h.inspectAt(ctx, name, h.revisionOf(name))
+	return h.inspectAt(name, h.revisionOf(name), func() (Info, error) { return h.Inspect(ctx, name) })
 }
 
-func (h *Host) inspectAt(ctx context.Context, name string, now revision) (Info, error) {
+func (h *Host) inspectAt(name string, now revision, inspect func() (Info, error)) (Info, error) {
 	var memo Memo[Info] // A copy needs no lock while libvirt is asked.
 	if last, ok := h.inspected.Load(name); ok {
 		memo = *last.(*Memo[Info])
 	}
 	before := memo.revision
-	info, err := memo.get(now, func() (Info, error) { return h.Inspect(ctx, name) })
+	info, err := memo.get(now, inspect)
 	if memo.revision != before {
 		h.inspected.Store(name, &memo)
 		time.AfterFunc(memoPeriod, func() { h.inspected.CompareAndDelete(name, &memo) })

@@ -203,18 +203,47 @@ func TestDiskEventsLeaveOutThoseOfCheckpoints(t *testing.T) {
 }
 
 func TestInspectionsAreSharedUntilTheRevisionChanges(t *testing.T) {
-	h, err := Open(t.Context(), "test:///default")
+	synctest.Test(t, func(t *testing.T) {
+		var h Host
+		reads := 0
+		for i, step := range []struct {
+			after time.Duration
+			live  uint64
+			want  int
+		}{
+			{0, 1, 1}, {0, 1, 1}, {memoPeriod / 2, 2, 2},
+			{memoPeriod * 3 / 4, 2, 2}, // The end of the first result's period does not affect its successor.
+			{memoPeriod / 2, 2, 3},     // Using a result does not extend its life.
+		} {
+			time.Sleep(step.after)
+			got, err := h.inspectAt("g1", revision{known: true, live: step.live}, func() (Info, error) {
+				reads++
+				return Info{PID: reads}, nil
+			})
+			if got.PID != step.want || err != nil {
+				t.Errorf("step %d: got the result of read %d (%v), want that of read %d", i, got.PID, err, step.want)
+			}
+		}
+	})
+}
+
+func TestDiskErrorEventReachesItsGuest(t *testing.T) {
+	conn, err := libvirt.NewConnect("test:///default")
 	must(t, err)
-	defer h.Close()
-	nicsAt := func(r revision) int {
-		info, err := h.inspectAt(t.Context(), "nics", r)
-		must(t, err)
-		return len(info.NICs)
+	defer conn.Close()
+	d, err := conn.LookupDomainByName("test")
+	must(t, err)
+	defer func() { must(t, d.Free()) }()
+
+	var h Host
+	var got []string
+	for _, guest := range []string{"test", ""} {
+		h.OnDiskError(t.Context(), guest, func(DiskError) { got = append(got, guest) })
 	}
-	must(t, h.Define(t.Context(), withInterface("")))
-	nicsAt(revision{known: true})
-	must(t, h.Define(t.Context(), regexp.MustCompile(`(?s)<interface.*</interface>`).ReplaceAllString(withInterface(""), "")))
-	if cached, fresh := nicsAt(revision{known: true}), nicsAt(revision{known: true, live: 1}); cached != 1 || fresh != 0 {
-		t.Errorf("got %d interfaces at the same revision and %d at the next, want 1 and 0", cached, fresh)
+	for _, from := range []*libvirt.Domain{d, {}} { // The name of the second one cannot be read.
+		h.onDiskEvent(conn, from, &libvirt.DomainQemuMonitorEvent{Event: "BLOCK_IO_ERROR", Details: "{}"})
+	}
+	if len(got) != 1 || got[0] != "test" {
+		t.Errorf("got errors for %q, want one for test", got)
 	}
 }

@@ -316,3 +316,37 @@ func TestAllLimitsItsRequestsPerHost(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAProtectedCopyCountsAsRunning(t *testing.T) {
+	v := siteView{guests: []apiv1.HostGuest{
+		{Domain: "db", Protected: true, Running: true}, {Domain: "db", Protected: true},
+		{Domain: "web", Protected: true}, {Domain: "web", Running: true},
+	}}
+	v.index()
+	for name, want := range map[string]bool{"db": true, "web": false} {
+		var p apiv1.ProtectionStatus
+		if p.Domain = name; v.runs(p) != want {
+			t.Errorf("%s runs: %t, want %t", name, !want, want)
+		}
+		if _, err := v.Guest(name); err == nil {
+			t.Errorf("got a protection for %s from an empty status", name)
+		}
+	}
+}
+
+func TestEachObstacleGetsTheWholeGrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lasts = obstacleGrace * 2 / 3
+		s, conflict := newFakeSite(core.Protected), mayPass(apiv1.Failure(apiv1.CodeConflict, "", "moving"))
+		err := (&powerAll{do: s.do}).poll(t.Context(), time.Hour, func(context.Context, siteView) (bool, error) {
+			period := time.Since(s.began) / lasts
+			if period%2 == 0 {
+				return false, conflict
+			}
+			return period > 4, nil
+		})
+		if err != nil {
+			t.Errorf("got %v after %v, want success after three short obstacles", err, time.Since(s.began))
+		}
+	})
+}

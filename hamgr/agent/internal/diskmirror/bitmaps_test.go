@@ -278,3 +278,26 @@ func TestBitmapsRestWhileTheGuestDoesNotWrite(t *testing.T) {
 	commit()
 	qemu.expect(t, "hamgr-s-4", "hamgr-s-7")
 }
+
+func TestRotationWaitsForItsTimeAndItsPredecessor(t *testing.T) {
+	for name, hinder := range map[string]func(*bitmaps){
+		"not due":     func(b *bitmaps) { b.due = time.Now().Add(time.Hour) },
+		"in progress": func(b *bitmaps) { b.busy.Store(true) },
+	} {
+		b, _ := newRotation(t, true)
+		b.due = time.Time{}
+		hinder(b)
+		b.committed(1)
+		if b.wait(); b.newest != 0 {
+			t.Errorf("%s: got a bitmap for epoch %d, want none", name, b.newest)
+		}
+	}
+}
+
+func TestWritesNeedNoBitmaps(t *testing.T) {
+	b, _ := newRotation(t, true)
+	b.queue.update(func() { b.queue.batches[len(b.queue.batches)-1].count++ })
+	if writes, err := (&Mirror{queue: b.queue}).EndEpoch(); writes != 1 || err != nil {
+		t.Errorf("got %d writes and %v, want one write", writes, err)
+	}
+}

@@ -406,3 +406,19 @@ func TestNarrowKeepsTheProtectionOfAUUID(t *testing.T) {
 		t.Errorf("got %v, want the renamed guest among them", got)
 	}
 }
+
+func TestRestoreOfAGuestThatHasLeftIsForgotten(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("web1", guest{state: running, replica: true})
+		w.protect("web1", "h1", core.Solo)
+		w.pass(restoreGrace / 2)
+		w.edit(func() { delete(w.guests, "web1") })
+		w.protect("web1", "h2", core.Solo, func(p *core.Protection) { p.Backup = "h3" })
+		w.pass(restoreGrace)
+
+		w.define("web1", guest{state: running, replica: true})
+		w.protect("web1", "h1", core.Solo)
+		w.pass(diskCheckInterval)
+		w.wantCalls("CheckNewest web1", 0) // The second restore gets the full time.
+	})
+}
