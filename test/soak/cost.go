@@ -48,7 +48,7 @@ var slowTests = map[cost][]string{
 		"TestOnADistributionsKernel", "TestStaleCopyHasFirmwareState",
 		"TestStalledNFSUnderAForgottenCD", "TestStalledNFSUnderAnOverlay", "TestSwitchIsTold",
 		"TestDebianOutlivesSwitchAndHost", "TestManagementSwitchWithESP", "TestManagementSwitchWithFirewalld",
-		"TestTwinsFromInstallers",
+		"TestRecipeRestoresOneFile", "TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},
 	slowedDown: {"TestDebianGuest", "TestPostgresRestarted", "TestSlowedGuest", "TestTunedDebian"},

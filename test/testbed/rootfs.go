@@ -15,6 +15,8 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		prepare = o.Distribution.Prepare
 	case len(o.Storage) > 0:
 		prepare = lab.PrepareStorageServers
+	case o.Guestfs:
+		prepare = lab.PrepareGuestfs
 	case o.Debian: // This file system lacks what Ansible needs.
 		prepare = lab.PrepareDebian
 	case o.SPICE:

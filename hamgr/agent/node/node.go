@@ -230,8 +230,10 @@ func (n *Node) checkReplicaFits(memory, available uint64) error {
 // an eighth more than its guest's memory.
 func FreeMemory() (uint64, error) {
 	available, err := preflight.AvailableMemory()
-	return available / 9 * 8, err
+	return roomForReplicas(available), err
 }
+
+func roomForReplicas(available uint64) uint64 { return available / 9 * 8 }
 
 // Follow has look compare what the cluster has agreed on with what is here: after each change, when more pulses, and after the time that look returns.
 func (n *Node) Follow(ctx context.Context, more <-chan struct{}, look func(core.State) (again time.Duration)) {

@@ -1,0 +1,135 @@
+//go:build soak
+
+package testbed
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/lab"
+)
+
+// recipeScripts returns the shell blocks in a section of docs/recipes.md. Each stops at its first failed command.
+func recipeScripts(t *testing.T, heading string, want int) (scripts []string) {
+	t.Helper()
+	page, err := os.ReadFile("../../docs/recipes.md")
+	must(t, err)
+	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		scripts = append(scripts, "set -e\n"+block[1])
+	}
+	if len(scripts) != want {
+		t.Fatalf("got %d shell blocks in %q, want %d", len(scripts), heading, want)
+	}
+	return scripts
+}
+
+// installByHand replaces the package on an empty host. It receives the systemd unit as $1.
+const installByHand = `set -e
+ln -s /opt/hamgr/bin/hamgr /usr/bin/hamgr
+install -d -m 711 /var/lib/hamgr
+mkdir -p /etc/hamgr /etc/systemd/system/hamgr.service.d
+echo "$1" > /etc/systemd/system/hamgr.service
+printf '[Service]\nStandardOutput=append:/var/log/lab/hamgr.log\n' > /etc/systemd/system/hamgr.service.d/log.conf
+systemctl daemon-reload
+cat > /etc/hamgr/hamgr.yaml <<END
+encrypt_input: false
+` + slowHosts + "END"
+
+var joinCommand = regexp.MustCompile(`hamgr join \S+`)
+
+// TestRecipeAddsAHost runs the commands of "Add a host". Two guests move to the new host, and keep their options. A third
+// stays where it is, and a client keeps its connection.
+func TestRecipeAddsAHost(t *testing.T) {
+	scripts := recipeScripts(t, "Add a host", 3)
+	createToken, checkHost, spread := scripts[0], scripts[1], scripts[2]
+	ctx := t.Context()
+	b, err := Up(ctx, Options{
+		Hosts: 4, Kind: lab.Stock, Empty: true, Out: t.TempDir(), Progress: testLog{t}, RestoreGuests: true,
+	})
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			showLogs(t, b)
+		}
+		b.Down()
+	})
+	unit, err := packaged(ctx, "hamgr.service")
+	must(t, err)
+	for _, host := range b.hosts {
+		_, err := b.Run(ctx, host, installByHand, unit)
+		must(t, err)
+	}
+	join := joinCommand.FindString(saidOn(t, b, "h1", "hamgr cluster init --addr "+b.Host("h1").IP))
+	onHost(t, b, "h2", join)
+	onHost(t, b, "h3", join)
+	must(t, b.WaitNodes(ctx, 3))
+
+	must(t, b.StartGuest(ctx, "h1", 128))
+	for i, name := range []string{"db1", "mail1"} {
+		must(t, b.Start(ctx, "h1", image.Guest{
+			Name: name, Bare: true, MemoryMiB: image.EchoMiB,
+			MAC: fmt.Sprintf("52:54:00:78:01:%02x", i), Disks: []image.Disk{{SizeMiB: 16, Idle: true}},
+		}))
+		tell(t, b, "h1", "protect", name, "--mode", "restart")
+	}
+	c := protect(t, b)
+
+	t.Log(saidOn(t, b, "h4", joinCommand.FindString(saidOn(t, b, "h1", createToken))))
+	t.Log(saidOn(t, b, "h4", checkHost))
+	t.Log(saidOn(t, b, "h4", strings.ReplaceAll(spread, "web1", "g1")))
+
+	await(t, b, "g1 and db1 on h4, and mail1 on h1", func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+		g1, _ := s.Guest("g1")
+		db1, _ := s.Guest("db1")
+		mail1, _ := s.Guest("mail1")
+		return g1.Primary == "h4" && db1.Primary == "h4" && db1.Mode == core.ModeRestart && mail1.Primary == "h1"
+	})
+	waitAnswers(t, c, 20)
+	verdict(t, c)
+}
+
+// TestRecipeRestoresOneFile runs the commands of "Restore one file from a backup" on an incremental backup of a running
+// Debian guest. That backup is not frozen, so its file system needs its journal. Neither the backups nor the host's mounts
+// may change.
+func TestRecipeRestoresOneFile(t *testing.T) {
+	scripts := recipeScripts(t, "Restore one file from a backup", 2)
+	ctx := t.Context()
+	b := own(t, Options{Hosts: 2, Kind: lab.Stock, Guestfs: true, Config: slowHosts}, 2)
+	must(t, b.StartDebian(ctx, func(what string) { t.Log(what) }))
+	inGuest := func(script string) string {
+		t.Helper()
+		text, err := b.InDebian(ctx, script)
+		return done(t, text, err)
+	}
+	tell(t, b, "h1", "protect", "debian", "--mode", "restart")
+
+	const file = "/etc/nginx/nginx.conf"
+	order(t, b, "h2", "backup", "debian", "/srv/backups")
+	want := inGuest("echo '# changed' >> " + file + " && sync && cat " + file)
+	order(t, b, "h2", "backup", "debian", "/srv/backups", "--since", "last", "--freeze", "off")
+	inGuest("rm " + file + " && sync")
+
+	t.Log(saidOn(t, b, "h2", strings.ReplaceAll(scripts[0], "web1", "debian")))
+	newest := lastLine(saidOn(t, b, "h2", "ls -d /srv/backups/debian-*Z"))
+	restore := regexp.MustCompile(`/srv/backups/web1-\w+`).ReplaceAllString(scripts[1], newest)
+	const traces = `find /srv/backups -type f -printf '%p %s %u %m %T@ %C@\n' | sort; cat /proc/mounts`
+	before := saidOn(t, b, "h2", traces)
+	t.Log(saidOn(t, b, "h2", strings.ReplaceAll(restore, "web1", "debian")))
+
+	if got := saidOn(t, b, "h2", "cat /root/nginx.conf"); got != want {
+		t.Errorf("got the file\n%s\nwant\n%s", got, want)
+	}
+	list := "LIBGUESTFS_BACKEND=direct virt-ls --format=qcow2 -a " + newest + "/vda.qcow2 /etc/nginx"
+	wantText(t, "virt-ls", saidOn(t, b, "h2", list), "nginx.conf")
+	if after := saidOn(t, b, "h2", traces); after != before {
+		t.Errorf("got the backups and mounts\n%s\nwant\n%s", after, before)
+	}
+}
