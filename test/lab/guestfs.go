@@ -3,28 +3,18 @@ package lab
 import (
 	"context"
 	"io"
-	"path/filepath"
-	"strings"
 )
 
-// guestfsPackages also puts the guests' kernel where libguestfs looks for one. The hosts do not start the services of
-// LVM and mdadm, on which the package depends.
-const guestfsPackages = `guestfs-tools
-rm -f "$ram/host"/etc/systemd/system/*.wants/lvm2* "$ram/host"/etc/systemd/system/*.wants/blk-availability* \
-  "$ram/host"/etc/systemd/system/*.wants/dm-event* "$ram/host"/etc/systemd/system/*.wants/md*
+// guestfsPackages also puts the guests' kernel where libguestfs looks for one. The hosts do not start the services of the
+// packages on which libguestfs depends.
+const guestfsPackages = `-t trixie-backports qemu-utils
+DEBIAN_FRONTEND=noninteractive chroot "$ram/host" apt-get install -y --no-install-recommends guestfs-tools
+for unit in lvm2 blk-availability dm-event md grub; do rm -f "$ram/host"/etc/systemd/system/*.wants/$unit*; done
 chroot "$ram/host" sh -ec 'cp /opt/kernel/boot/* /boot
 cp -a /opt/kernel/usr/lib/modules /usr/lib
 depmod "$(ls /opt/kernel/usr/lib/modules)"'`
 
-// PrepareGuestfs is PrepareDebian for hosts that also have the tools of libguestfs.
+// PrepareGuestfs is Prepare for hosts that also have the tools of libguestfs.
 func PrepareGuestfs(ctx context.Context, progress io.Writer) (Paths, error) {
-	p, err := PrepareDebian(ctx, progress)
-	if err != nil {
-		return Paths{}, err
-	}
-	recipe := strings.Replace(managedRecipe, "python3-apt", guestfsPackages, 1)
-	t := tree{name: "guestfs", what: "hosts with libguestfs, once (about two minutes)", recipe: recipe, below: p.Root}
-	above, err := t.get(ctx, progress)
-	p.Root = filepath.Join(above, "upper") + ":" + p.Root
-	return p, err
+	return prepareWith(ctx, progress, "guestfs", "hosts with libguestfs, once (about a minute)", guestfsPackages)
 }

@@ -48,7 +48,7 @@ var slowTests = map[cost][]string{
 		"TestOnADistributionsKernel", "TestStaleCopyHasFirmwareState",
 		"TestStalledNFSUnderAForgottenCD", "TestStalledNFSUnderAnOverlay", "TestSwitchIsTold",
 		"TestDebianOutlivesSwitchAndHost", "TestManagementSwitchWithESP", "TestManagementSwitchWithFirewalld",
-		"TestRecipeRestoresOneFile", "TestTwinsFromInstallers",
+		"TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},
 	slowedDown: {"TestDebianGuest", "TestPostgresRestarted", "TestSlowedGuest", "TestTunedDebian"},

@@ -96,36 +96,39 @@ func TestRecipeAddsAHost(t *testing.T) {
 	verdict(t, c)
 }
 
-// TestRecipeRestoresOneFile runs the commands of "Restore one file from a backup" on an incremental backup of a running
-// Debian guest. That backup is not frozen, so its file system needs its journal. Neither the backups nor the host's mounts
-// may change.
+// TestRecipeRestoresOneFile runs the commands of "Restore one file from a backup" on an incremental backup. Its file
+// system is marked for recovery, like that of a running guest, so that mounting it causes writes. Neither the backups nor
+// the host's mounts may change.
 func TestRecipeRestoresOneFile(t *testing.T) {
 	scripts := recipeScripts(t, "Restore one file from a backup", 2)
-	ctx := t.Context()
 	b := own(t, Options{Hosts: 2, Kind: lab.Stock, Guestfs: true, Config: slowHosts}, 2)
-	must(t, b.StartDebian(ctx, func(what string) { t.Log(what) }))
-	inGuest := func(script string) string {
-		t.Helper()
-		text, err := b.InDebian(ctx, script)
-		return done(t, text, err)
-	}
-	tell(t, b, "h1", "protect", "debian", "--mode", "restart")
+	const disk = "/var/lib/libvirt/images/web1.raw"
+	must(t, b.Start(t.Context(), "h1", image.Guest{
+		Name: "web1", Bare: true, MemoryMiB: image.EchoMiB, MAC: "52:54:00:78:01:01",
+		Disks: []image.Disk{{File: disk, SizeMiB: 32, Idle: true}},
+	}))
+	onHost(t, b, "h1", `set -e; virsh destroy web1
+mkdir -p /tmp/root/bin /tmp/root/etc/nginx
+cd /tmp/root/etc; echo '/dev/vda / ext4 defaults 0 1' > fstab; echo first > nginx/nginx.conf
+mkfs.ext4 -q -F -d /tmp/root `+disk+`
+virsh start web1
+hamgr protect web1 --mode restart`)
+	order(t, b, "h2", "backup", "web1", "/srv/backups")
+	onHost(t, b, "h1", `set -e; hamgr unprotect web1; virsh destroy web1; echo second > /tmp/new
+printf 'cd /etc/nginx\nrm nginx.conf\nwrite /tmp/new nginx.conf\nfeature needs_recovery\n' | debugfs -w -f - `+disk+`
+virsh start web1
+hamgr protect web1 --mode restart`)
+	order(t, b, "h2", "backup", "web1", "/srv/backups", "--since", "last")
 
-	const file = "/etc/nginx/nginx.conf"
-	order(t, b, "h2", "backup", "debian", "/srv/backups")
-	want := inGuest("echo '# changed' >> " + file + " && sync && cat " + file)
-	order(t, b, "h2", "backup", "debian", "/srv/backups", "--since", "last", "--freeze", "off")
-	inGuest("rm " + file + " && sync")
-
-	t.Log(saidOn(t, b, "h2", strings.ReplaceAll(scripts[0], "web1", "debian")))
-	newest := lastLine(saidOn(t, b, "h2", "ls -d /srv/backups/debian-*Z"))
-	restore := regexp.MustCompile(`/srv/backups/web1-\w+`).ReplaceAllString(scripts[1], newest)
+	t.Log(saidOn(t, b, "h2", scripts[0]))
+	newest := lastLine(saidOn(t, b, "h2", "ls -d /srv/backups/web1-*Z"))
+	wantText(t, "the newest image", saidOn(t, b, "h2", "qemu-img info "+newest+"/vda.qcow2"), "backing file:")
 	const traces = `find /srv/backups -type f -printf '%p %s %u %m %T@ %C@\n' | sort; cat /proc/mounts`
 	before := saidOn(t, b, "h2", traces)
-	t.Log(saidOn(t, b, "h2", strings.ReplaceAll(restore, "web1", "debian")))
+	t.Log(saidOn(t, b, "h2", regexp.MustCompile(`/srv/backups/web1-\w+`).ReplaceAllString(scripts[1], newest)))
 
-	if got := saidOn(t, b, "h2", "cat /root/nginx.conf"); got != want {
-		t.Errorf("got the file\n%s\nwant\n%s", got, want)
+	if got := saidOn(t, b, "h2", "cat /root/nginx.conf"); got != "second\n" {
+		t.Errorf("got %q in the restored file, want the second version", got)
 	}
 	list := "LIBGUESTFS_BACKEND=direct virt-ls --format=qcow2 -a " + newest + "/vda.qcow2 /etc/nginx"
 	wantText(t, "virt-ls", saidOn(t, b, "h2", list), "nginx.conf")

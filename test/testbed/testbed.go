@@ -47,7 +47,7 @@ type Options struct {
 	Config   string     // lines of hamgr.yaml
 
 	Appliance bool // the hosts have baresip, BIRD, keepalived and Samba
-	Guestfs   bool // like Debian, and the hosts have libguestfs
+	Guestfs   bool // the hosts have libguestfs
 
 	Volumes []lab.Volume // for each stock host; see Volumes
 
