@@ -1352,6 +1352,11 @@ paths:
           name: copy-shared
           schema:
             type: string
+        - description: Check it for this protection mode.
+          in: query
+          name: mode
+          schema:
+            type: string
         - description: Also measure an unprotected guest and its link, and predict the overhead. The parameter takes effect whenever it is present, whatever its value.
           in: query
           name: measure

@@ -27,7 +27,8 @@ devices that slow down its checkpoints. The guest must be running, on any host o
 If the guest is not protected yet, also measure how fast it changes its memory, test the link to its backup host, and
 predict the overhead. Each measurement takes about a second. One that fails is reported as unknown, and does not fail
 the check.`,
-		Example: "  hamgr check\n  hamgr check web1", ValidArgsFunction: a.CompleteGuests,
+		Example:           "  hamgr check\n  hamgr check web1\n  hamgr check web1 --mode restart",
+		ValidArgsFunction: a.CompleteGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			a.WarnIfDown(cmd.Context(), strings.Join(args, ""))
 			var results []apiv1.CheckResult
@@ -37,6 +38,8 @@ the check.`,
 			case options.CopyShared:
 				err = apiv1.Failure(apiv1.CodeBadRequest, "run hamgr check GUEST --copy-shared",
 					"--copy-shared needs a guest")
+			case options.Mode != "":
+				err = apiv1.Failure(apiv1.CodeBadRequest, "run hamgr check GUEST --mode MODE", "--mode needs a guest")
 			default:
 				results, err = a.checkHost(cmd.Context())
 			}
@@ -57,6 +60,9 @@ the check.`,
 	c.Flags().BoolVar(&options.Measure, "measure", true,
 		"measure an unprotected guest and its link, and predict the overhead")
 	c.Flags().BoolVar(&options.CopyShared, "copy-shared", false, "check as for hamgr protect --copy-shared")
+	c.Flags().StringVar((*string)(&options.Mode), "mode", "", "check for this protection mode: buffer, checkpoint or "+
+		"restart; the overhead is predicted only for buffer (default: the guest's mode, or buffer)")
+	command.CompleteFlag(c, "mode", "buffer", "checkpoint", "restart")
 	return c
 }
 
