@@ -83,8 +83,8 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 				return err
 			}
 			var reportFile *os.File
-			if reportPath != "" { // created first, so that a bad path is reported before any injection
-				if reportFile, err = os.Create(reportPath); err != nil {
+			if reportPath != "" { // A bad path is reported before any injection, and an old report stays until the end.
+				if reportFile, err = os.OpenFile(reportPath, os.O_WRONLY|os.O_CREATE, 0o666); err != nil {
 					return apiv1.Failure(apiv1.CodeBadRequest, "", "cannot write the report: %v", err)
 				}
 				defer reportFile.Close()
@@ -96,6 +96,7 @@ Run the command as root on a cluster host that can reach the guests' network.`,
 				return err
 			}
 			if reportFile != nil {
+				_ = reportFile.Truncate(0) // A pipe cannot be truncated.
 				err = report.Page(reportFile, status.TimelineSVG)
 			}
 			if err := errors.Join(a.Print(report, report.Write), err); err != nil {

@@ -125,6 +125,10 @@ func TestChaosCommand(t *testing.T) {
 	st.Protections[1].Probe.URL = "http://127.0.0.1:1/"
 	n.Answers["GET /v1/status"] = []any{st}
 	n.Answers["GET /v1/if-dead"] = []any{[]core.HostDeath{}}
+	oldReport := filepath.Join(t.TempDir(), "report.html")
+	if err := os.WriteFile(oldReport, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for _, c := range []struct {
 		code int
 		want string
@@ -135,6 +139,7 @@ func TestChaosCommand(t *testing.T) {
 		{0, "and --probe with the address", []string{"web1"}},
 		{2, "does not name a guest", []string{"web1", "db1", "--probe", "tcp://127.0.0.1:1"}},
 		{2, `unknown fault "nonsense"`, []string{"db1", "--only", "nonsense"}},
+		{2, `unknown fault "typo"`, []string{"db1", "--yes", "--only", "typo", "--report", oldReport}},
 		{2, "power faults are disabled", []string{"db1", "--only", "power-cut"}},
 		{2, "must be positive", []string{"db1", "--yes", "--for", "0s"}},
 		{0, "it would also affect web1", []string{"db1"}},
@@ -147,6 +152,9 @@ func TestChaosCommand(t *testing.T) {
 		if code != c.code || !strings.Contains(out.String(), c.want) {
 			t.Errorf("%q: exit %d\n%s\nwant %d, %q", c.args, code, out.String(), c.code, c.want)
 		}
+	}
+	if text, err := os.ReadFile(oldReport); string(text) != "old" {
+		t.Errorf("got %q and %v, want the old report after a refused command", text, err)
 	}
 	if orders := n.Count("POST"); orders > 0 {
 		t.Errorf("%q", n.Asked)

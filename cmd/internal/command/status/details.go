@@ -32,11 +32,16 @@ func describeCheckpoints(p apiv1.ProtectionStatus) string {
 }
 
 // showDetails prints the table of hamgr status for one guest. The describe functions below each fill in one of its
-// rows. An optional row is omitted if its value is empty.
-func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status) {
+// rows. An optional row is omitted if its value is empty. Scripts read the wide form, so it keeps the phase during an
+// outage, unless the guest is waiting.
+func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide bool) {
 	down := s.Outages(p.Domain)
 	showDown(w, down)
-	phase, duration := shownPhase(p, command.Marks(s)[p.Domain], down)
+	mark := command.Marks(s)[p.Domain]
+	phase, duration := shownPhase(p, mark, down)
+	if wide && p.Waiting == "" {
+		phase, duration = shownPhase(p, mark, nil)
+	}
 	if duration != "" {
 		phase += ", for " + duration
 	}

@@ -117,7 +117,7 @@ func (a *app) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 			a.Warnf("%s", s.Stale)
 		}
 		return a.Print(&p, func(w io.Writer) {
-			showDetails(w, p, s)
+			showDetails(w, p, s, a.Wide)
 			if !watch && s.Stale == nil && len(s.Outages(p.Domain)) == 0 {
 				guest.ShowTuningHint(cmd.Context(), a.App, w, p.Protection)
 			}
