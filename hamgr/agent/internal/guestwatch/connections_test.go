@@ -36,7 +36,7 @@ func (c *slowState) State() core.State {
 func TestOnlyRoundsWithoutTicklesShareTheirWakeUps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &slowState{}
-		n := &node.Node{Config: node.Config{Name: "h1"}, Cluster: cluster}
+		n := &node.Node{Config: node.Config{Name: "h1", DataDir: t.TempDir()}, Cluster: cluster}
 		n.PutConnections("u1", []apiv1.Connection{{}})
 		c := NewConnections(n, "g1", "u1", slog.New(slog.DiscardHandler))
 		c.ports = map[string]*tickle.Port{}
