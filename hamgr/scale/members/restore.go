@@ -61,9 +61,9 @@ func (c *reconciler) effectiveGroup() core.ScaleGroup {
 }
 
 // afterRestore returns the group as a restored member must see it. The host of a restored guest does not know the flows
-// that the guest received last, so an unknown flow in such a guest's slot goes to that guest. A guest that has never
-// changed hosts has no such gap. Its host therefore passes an unknown flow to the slot's previous owner, which may have
-// an idle connection that no host has seen.
+// that the guest received last, so an unknown flow in such a guest's slot goes to that guest. A guest on its original
+// host is taken to have no such gap. That host passes an unknown flow to the slot's previous owner, which may have an
+// idle connection that no host has seen.
 func afterRestore(s core.State, g core.ScaleGroup, restored int) core.ScaleGroup {
 	g.Before = slices.Clone(g.Before)
 	for slot, owner := range g.Slots {
