@@ -202,7 +202,12 @@ func TestFailoverThatCannotBeEncodedLeavesTheLease(t *testing.T) {
 }
 
 func TestOnlyTheRegistrationOfAnOlderHostExaminesTheGuests(t *testing.T) {
-	c := &Cluster{} // It has no state that could be examined.
+	c := &Cluster{} // It has no state, so examining that panics.
+	defer func() {
+		if cause := recover(); cause != nil {
+			t.Errorf("got %v, want no access to the state", cause)
+		}
+	}()
 	for _, cmd := range []core.Command{
 		{Kind: core.Drain, Node: &core.Node{Name: "h1"}},
 		{Kind: core.RegisterNode},

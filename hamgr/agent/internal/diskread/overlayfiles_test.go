@@ -19,8 +19,8 @@ import (
 func TestOnlyRootCanReadTheFilesOfARehearsal(t *testing.T) {
 	n := &node.Node{Config: node.Config{DiskDir: t.TempDir() + "/disks"}}
 	o, err := NewOverlays(t.Context(), n, wire.Hello{Disks: []wire.Disk{{Target: "vda", Size: 1 << 20}}})
-	defer o.Close()
 	check.Must(t, err)
+	defer o.Close()
 	for path, want := range map[string]fs.FileMode{o.dir: 0o711, o.socket: 0o600, o.dir + "/vda": 0o600} {
 		info, err := os.Stat(path)
 		check.Must(t, err)
@@ -37,6 +37,9 @@ func TestRehearsalReplacesTheFilesOfAnEarlierOne(t *testing.T) {
 	o, err := NewOverlays(t.Context(), n, wire.Hello{})
 	o.Close()
 	check.Must(t, err)
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v, want no directory after the rehearsal", err)
+	}
 }
 
 func TestRehearsalFailsIfItsSocketCannotBeProtected(t *testing.T) {
