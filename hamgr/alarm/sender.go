@@ -16,6 +16,7 @@ type sender struct {
 	destination
 	log   *slog.Logger
 	queue *queue
+	ended []Notice // the resolutions that are repeated; only run uses it
 
 	transport func(context.Context, ...Notice) error // destination.deliver; tests replace it
 
@@ -53,7 +54,6 @@ func (s *sender) run(ctx context.Context) {
 	if s.Type == "alertmanager" {
 		repeat = time.Tick(s.repeatEvery)
 	}
-	var ended []Notice
 	for {
 		again := false
 		select {
@@ -74,7 +74,7 @@ func (s *sender) run(ctx context.Context) {
 			}
 			for _, n := range batch {
 				if repeat != nil && n.Stage == Ends {
-					ended = append(ended, n)
+					s.ended = append(s.ended, n)
 				}
 				s.queue.done(n)
 			}
@@ -84,8 +84,10 @@ func (s *sender) run(ctx context.Context) {
 			continue
 		}
 		list := s.lasting()
-		ended = slices.DeleteFunc(ended, func(n Notice) bool { return time.Since(n.Time) > endedFor || slices.ContainsFunc(list, n.same) })
-		if list = append(list, ended...); len(list) > 0 {
+		s.ended = slices.DeleteFunc(s.ended, func(n Notice) bool {
+			return time.Since(n.Time) > endedFor || slices.ContainsFunc(list, n.same)
+		})
+		if list = append(list, s.ended...); len(list) > 0 {
 			_ = s.try(ctx, list...) // what fails is said again soon
 		}
 	}

@@ -58,3 +58,19 @@ func TestOnlyResolutionsAreRepeatedAfterTheirDelivery(t *testing.T) {
 		})
 	}
 }
+
+// Only a repetition discards old resolutions, so any other sender would collect them forever.
+func TestOnlyASenderThatRepeatsKeepsResolutions(t *testing.T) {
+	for receiver, want := range map[string]int{"alertmanager": 1, "syslog": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSender(destination{Receiver: config.Receiver{Type: receiver}}, slog.New(slog.DiscardHandler))
+			s.transport = func(context.Context, ...Notice) error { return nil }
+			s.add(Notice{Type: Solo, Stage: Ends, Guest: "web1", Time: time.Now()}.identified())
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if s.run(ctx); len(s.ended) != want {
+				t.Errorf("%s: got %d stored resolutions, want %d", receiver, len(s.ended), want)
+			}
+		})
+	}
+}

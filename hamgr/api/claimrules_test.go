@@ -152,3 +152,26 @@ func TestMalformedRequestsAreClassifiedByNoField(t *testing.T) {
 		})
 	}
 }
+
+func TestWhenAQueuedClaimExpires(t *testing.T) {
+	for name, c := range map[string]struct {
+		age    time.Duration
+		renews bool
+		want   string
+	}{
+		"its command renews other claims": {time.Hour, true, "wait"},
+		"its command has stopped":         {time.Hour, false, "granted"},
+		"it has been queued for too long": {maxQueuedClaim + time.Hour, true, "granted"},
+	} {
+		p := guestNamed("web1")
+		p.Backups.Claim = core.BackupClaim{
+			Node: "h2", Dir: "/srv", Run: tonight, Renewed: time.Now().Add(-c.age), Running: true,
+		}
+		decider := &claimant{renewing: func() map[backupRun]bool {
+			return map[backupRun]bool{runOf(p.Backups.Claim): c.renews}
+		}}
+		if got := decider.turn(p, claimOf("h1")); verdictOf(got) != c.want {
+			t.Errorf("%s: got %+v, want %s", name, got, c.want)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -243,5 +244,23 @@ func TestLeadershipLostInTheMiddle(t *testing.T) {
 	w.set(func() { w.quorum, w.leader = nil, "h2" })
 	if err := check.Receive(t, done, "an answer from the new leader"); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestUnreachableLeaderIsTriedAgain(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	var requests atomic.Int32
+	leader := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) == 1 {
+			reply(out, nil, apiv1.Failure(apiv1.CodeUnreachable, "", "h1 has not caught up"))
+			return
+		}
+		reply(out, nil, nil)
+	}))
+	defer leader.Close()
+	w.nodes["h1"].http.URL, w.nodes["h2"].server.leaderWait = leader.URL, time.Minute
+	err := w.client("h2").Do(t.Context(), http.MethodDelete, "/v1/protections/x", nil, nil)
+	if err != nil || requests.Load() != 2 {
+		t.Errorf("got %v after %d requests, want a success after 2", err, requests.Load())
 	}
 }

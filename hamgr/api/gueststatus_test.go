@@ -158,3 +158,22 @@ func TestOutdatedNodeTakesNoShortcut(t *testing.T) {
 		t.Error("the guest was not taken from the whole status")
 	}
 }
+
+func TestLeaderIsAskedForTheGuestWithoutWaiting(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.manage("h1")
+	leader := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		var p apiv1.ProtectionStatus
+		p.Reason = r.URL.RequestURI()
+		reply(out, p, nil)
+	}))
+	defer leader.Close()
+	w.nodes["h1"].http.URL = leader.URL
+	h2 := w.nodes["h2"]
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/v1/protections/web1/copy?wait=1m", nil)
+	for brief, want := range map[bool]string{false: "/v1/protections/web1", true: "/v1/protections/web1?brief"} {
+		if got := h2.server.guestAsManagersSee(r, h2.State(), "web1", brief).Reason; got != want {
+			t.Errorf("got a request for %q, want %q", got, want)
+		}
+	}
+}

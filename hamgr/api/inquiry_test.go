@@ -287,3 +287,13 @@ func TestOverlappingQuestionsAskForPoolsOnce(t *testing.T) {
 		t.Errorf("got %d requests for the pools, want 1", requests)
 	}
 }
+
+func TestPlanAsksNoHostAboutAGuestThatDoesNotRun(t *testing.T) {
+	for _, phase := range []core.Phase{core.Off, core.Lost} {
+		w := newAskedWorld(t, 1)
+		w.setGuest("g0", func(p *core.Protection) { p.Phase = phase })
+		_, err := w.nodes["h1"].server.predict(t.Context(), apiv1.Work{Move: "g0", To: "h3"})
+		check.Must(t, err)
+		w.wantQuestions(0)
+	}
+}

@@ -337,3 +337,14 @@ func TestUnchangedTermsCopyNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestMoveRecordsNoTermsWhileAHostIsOlder(t *testing.T) {
+	for runID, want := range map[string]Terms{NewRunID("again"): {Move: PendingMove{Home: "h1"}}, "old/8": {}} {
+		c := newRunningCluster(t)
+		c.change("g1", func(p *Protection) { p.Home = "h1" })
+		c.do(registerAt("h3", runID), Command{Kind: Move})
+		if p := c.guest(); !p.Moving || p.Terms != want {
+			t.Errorf("%s: got moving = %t with the terms %+v, want a move with %+v", runID, p.Moving, p.Terms, want)
+		}
+	}
+}

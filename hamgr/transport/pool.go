@@ -109,7 +109,11 @@ func (c *pooledConn) ping(ctx context.Context) bool {
 		Method: http.MethodOptions, URL: &url.URL{Scheme: "http", Host: "hamgr", Opaque: "*"}, Header: http.Header{},
 	}
 	resp, err := c.http.RoundTrip(r.WithContext(ctx))
-	return err == nil && resp.Body.Close() == nil && c.http.Available() > 0
+	if err != nil {
+		return false
+	}
+	resp.Body.Close()
+	return c.http.Available() > 0
 }
 
 // RoundTrip implements http.RoundTripper. It never repeats a request.

@@ -42,3 +42,21 @@ func TestOneRoundEndsTheOutageOfAllGuestsOfAHost(t *testing.T) {
 		t.Errorf("got %v, want %d of each", count, maxFailoversPerRound)
 	}
 }
+
+func TestCensusListsPrimariesAndProvisionalFailovers(t *testing.T) {
+	r := newRig(t)
+	s := &core.State{Protections: map[string]core.Protection{}}
+	r.censusOf(s) // A state without an index must not be remembered.
+	var confirmed, provisional core.Protection
+	confirmed.Domain, confirmed.Primary = "a", "h1"
+	provisional.Domain, provisional.Primary, provisional.Provisional = "b", "h2", true
+	s.Protections["a"], s.Protections["b"] = confirmed, provisional
+
+	c := r.censusOf(s)
+	if len(c.primaries) != 2 || !c.primaries["h1"] || !c.primaries["h2"] {
+		t.Errorf("got the primaries %v, want h1 and h2", c.primaries)
+	}
+	if len(c.provisional) != 1 || c.provisional[0].Domain != "b" {
+		t.Errorf("got the provisional failovers %+v, want only that of b", c.provisional)
+	}
+}

@@ -35,3 +35,14 @@ func TestSimilarProblemsShareALine(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestGroupNamesEachGuestOnce(t *testing.T) {
+	var list []Problem
+	for i, name := range []string{"web", "db", "mail", "db"} {
+		list = append(list, Problem{Kind: Degraded, Guest: name, Message: fmt.Sprintf("%s lacks disk %d", name, i)})
+	}
+	want := []string{"web lacks disk 0; 3 similar messages concern db, mail"}
+	if got := Grouped(list); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -107,7 +107,7 @@ func (r *backupRun) askForGuest(ctx context.Context, g *queuedGuest, q apiv1.Bac
 	turn, err := r.cluster.ClaimBackup(ctx, g.name, q)
 	// During an upgrade, a second backup is better than none. If it is the guest that was not found, the backup says
 	// so.
-	if err != nil && (errors.Is(err, core.ErrOlderHost) || apiv1.AsError(err).Code == apiv1.CodeNotFound) {
+	if errors.Is(err, core.ErrOlderHost) || apiv1.AsError(err).Code == apiv1.CodeNotFound {
 		return unconditional, nil
 	}
 	return turn, err

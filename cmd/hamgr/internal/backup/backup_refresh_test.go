@@ -198,3 +198,13 @@ func TestOnlyAnUnrecordedSuccessGetsAWarning(t *testing.T) {
 		t.Errorf("a failed backup: got %s", got)
 	}
 }
+
+func TestInterruptionKeepsATurnThatWasGranted(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+	r := queueOn(newBackupHost(t), "a")
+	r.job = &backupJob{} // Without --once-per, the turn needs no request.
+	if err := r.ask(ctx, r.queue, r.claim); err != nil || !r.queue[0].turn.Granted {
+		t.Errorf("got %v and the turn %+v, want it granted", err, r.queue[0].turn)
+	}
+}

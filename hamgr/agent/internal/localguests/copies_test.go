@@ -189,3 +189,27 @@ func TestAutostartOfAnotherHostsGuestNeedsNoRecord(t *testing.T) {
 		}
 	})
 }
+
+func TestFormerlyProtectedGuestIsNotTakenForADuplicate(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.fail("Propose web1", errInjected)
+		w.define("web1", guest{state: running})
+		w.unprotect("web1", core.Ended{Primary: "h1", ShutDown: time.Now()})
+		w.pass(roundInterval)
+		w.wantLogged(ownCopyTask.failure, true)
+		w.wantLogged(foreignCopyTask.failure, false)
+	})
+}
+
+func TestGuestThatWasNeverProtectedTakesNoSlot(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.protect("db1", "h2", core.Protected) // Otherwise there is no round.
+		w.define("web1", guest{state: running})
+		w.pass(roundInterval)
+		w.tasks.mu.Lock()
+		defer w.tasks.mu.Unlock()
+		if w.tasks.slots[ownCopyTask] != nil {
+			w.t.Error("got a task for an unprotected guest, want none")
+		}
+	})
+}
