@@ -194,7 +194,7 @@ func TestCopiesBeyondTheirBudgetAreReported(t *testing.T) {
 			copy(frame, c.to)
 			check.Until(t, "most packets exceed the budget", func() bool {
 				for range 100 {
-					_ = unix.Sendto(socket, frame, 0, tap) // Nobody reads the tap, so its queue fills.
+					_ = unix.Sendto(socket, frame, 0, tap) // The tap has no reader, so its queue fills.
 				}
 				s := f.input.mirror.Stats()
 				return s.OverBudget+s.FloodOverBudget > s.Copied
