@@ -181,7 +181,7 @@ func (d *decider) failOver(p Protection) decision {
 	leaseExpired := d.view.leaseExpired(p.Primary)
 	switch {
 	case d.host(p.Backup).dead:
-		return waitOn(WaitBothHostsDown, "", "both of its hosts are down; it resumes on the first one that comes back")
+		return waitOn(WaitBothHostsDown, "", "both of its hosts are down; start either one")
 	case d.view.processGone(p.Backup):
 		return waitWithoutReplica(p)
 	case d.view.silentTogether(p.Primary, p.Backup) && !d.state.FailsOverProvisionally(p):
