@@ -104,7 +104,7 @@ func (t siteTable) figures() []Figure {
 	return list
 }
 
-// markdown returns the two tables of docs/benchmarks.md.
+// markdown returns the table of docs/benchmarks.md, and one with the targets.
 func (t siteTable) markdown() string {
 	var b strings.Builder
 	b.WriteString("| Hosts/guests | Unit |")
