@@ -16,7 +16,8 @@ import (
 const countAttribute = "user.hamgr.changes"
 
 // backUpHost is a backup program that reads every file during a commit, and then restores the times that it had seen
-// before, or even earlier ones. It is no fault, so it excuses nothing.
+// before, or even earlier ones. It is no fault, so it excuses no loss. But QEMU does not count its writes, so only the
+// times identify the copy that a guest has left in a move, and its next sync has to compare checksums.
 func (w *world) backUpHost(g *guest, n, m int) {
 	seen := map[string]time.Time{}
 	w.withoutFault(func() {
@@ -36,6 +37,9 @@ func (w *world) backUpHost(g *guest, n, m int) {
 			}
 		}
 	})
+	for _, moved := range w.guests {
+		moved.handover = moved.handover && moved.dir == moved.originalDir // The program does not read a user's images.
+	}
 }
 
 // rollBack returns an image in the pool to a snapshot from before its first write.

@@ -20,6 +20,13 @@ var regressions = map[string]plan{
 		{"backUpHost", 0, 5, 5, fault{}},
 		{"bootStale", 0, 0, 0, fault{}},
 	}},
+	"the copy that a move has left can be resynced after a backup of the host": {roomy, []int{1}, nil, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"moveHere", 0, 0, 0, fault{}},
+		{"write", 0, 0, 0, fault{}},
+		{"move", 0, 1, 0, fault{}},
+		{"backUpHost", 0, 35, 36, fault{}},
+	}},
 	"a refusal reaches the primary": {608, []int{1, 1}, nil, []step{
 		{"seed", 0, 36, 34, fault{"full", 10, true, 7}},
 		{"sync", 0, 47, 27, fault{}},
