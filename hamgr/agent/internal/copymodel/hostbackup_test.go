@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -31,6 +32,11 @@ func (w *world) backUpHost(g *guest, n, m int) {
 	})
 	w.writeAndCommit(g, n, m)
 	w.withoutFault(func() {
+		for _, path := range w.imagesWithoutChecksums() { // For these, an earlier time is the only sign of a restore.
+			if info, err := os.Stat(path); err == nil {
+				seen[path] = info.ModTime().Truncate(time.Second)
+			}
+		}
 		for path, modified := range seen {
 			if err := os.Chtimes(path, modified, modified); !errors.Is(err, fs.ErrNotExist) {
 				must(err)
@@ -40,6 +46,22 @@ func (w *world) backUpHost(g *guest, n, m int) {
 	for _, moved := range w.guests {
 		moved.handover = moved.handover && moved.dir == moved.originalDir // The program does not read a user's images.
 	}
+}
+
+// imagesWithoutChecksums returns the images in the pool whose marks record none of their last writes.
+func (w *world) imagesWithoutChecksums() (paths []string) {
+	const withoutChecksums = 32 // The attribute then has only the count, the inode and two times.
+	for _, copies := range w.list() {
+		for _, c := range copies {
+			for _, path := range c.images() {
+				size, err := unix.Getxattr(filepath.Join(c.Dir, "replica"), "user.hamgr."+filepath.Base(path), nil)
+				if w.placeOf(path) == pool && err == nil && size <= withoutChecksums {
+					paths = append(paths, storage.DataOf(path))
+				}
+			}
+		}
+	}
+	return paths
 }
 
 // rollBack returns an image in the pool to a snapshot from before its first write.

@@ -27,6 +27,13 @@ var regressions = map[string]plan{
 		{"move", 0, 1, 0, fault{}},
 		{"backUpHost", 0, 35, 36, fault{}},
 	}},
+	"a backup of the host does not harm an image that was copied locally": {roomy, []int{1}, []int{2}, []step{
+		{"seed", 0, 14, 7, fault{}},
+		{"attach", 0, 50, 33, fault{}},
+		{"sync", 0, 30, 20, fault{}},
+		{"disconnect", 0, 0, 0, fault{}},
+		{"backUpHost", 0, 15, 15, fault{}},
+	}},
 	"a refusal reaches the primary": {608, []int{1, 1}, nil, []step{
 		{"seed", 0, 36, 34, fault{"full", 10, true, 7}},
 		{"sync", 0, 47, 27, fault{}},
