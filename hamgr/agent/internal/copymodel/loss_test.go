@@ -1,6 +1,10 @@
 package copymodel
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+)
 
 // This file checks the manual's promises about the last bootable copy of a guest that has no other replica. The host
 // gives it up only for that guest's own resync, only if there is no other way, and only if the resync then fits.
@@ -23,7 +27,10 @@ func (w *world) checkLoss(g *guest, now listing) {
 	lost, had := w.before.bootable(g)
 	_, has := now.bootable(g)
 	destroyed := w.struck && w.fault.destroysData()
-	if !had || has || destroyed || g.redundant {
+	noticedRollback := lost.Info.Altered && slices.ContainsFunc(now[g], func(c listedCopy) bool {
+		return c.Dir == lost.Dir && c.State == core.CopyFailed // An open replica notices it only at its next commit.
+	})
+	if !had || has || destroyed || noticedRollback || g.redundant {
 		return
 	}
 	l := g.lastLink
