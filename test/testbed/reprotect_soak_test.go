@@ -5,6 +5,7 @@ package testbed
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -37,6 +38,17 @@ func wantResync(t *testing.T, b *Bed, after uint64, backup string, strategy stri
 	if got := all[len(all)-1][1]; p.Backup != backup || got != strategy {
 		t.Fatalf("got a %s resync on %s, want a %s resync on %s", got, p.Backup, strategy, backup)
 	}
+	log, err = b.DaemonLog(p.Primary)
+	must(t, err)
+	syncs := regexp.MustCompile(`disk sync is complete.* sent=(\d+)`).FindAllStringSubmatch(log, -1)
+	// The statistics are cached, so they can be older than the phase.
+	await(t, b, "the statistics of the last sync", func(_ apiv1.Status, now *apiv1.ProtectionStatus) bool {
+		if now == nil || now.Stats == nil {
+			return false
+		}
+		p.Stats = now.Stats
+		return strconv.FormatUint(p.Stats.DiskCopied, 10) == syncs[len(syncs)-1][1]
+	})
 	t.Logf("%s resync on %s: %d KiB sent", strategy, backup, p.Stats.DiskCopied>>10)
 	if p.Stats.DiskCopied >= unused<<20 {
 		t.Errorf("got %d MiB sent, want less than the %d MiB that did not change", p.Stats.DiskCopied>>20, unused)
