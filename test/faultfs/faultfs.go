@@ -98,8 +98,8 @@ func (*FS) Killed() bool {
 	return bool(f.fired && f.kill)
 }
 
-// SetClock sets the modification time that pwrite, fallocate, ftruncate and utimensat give to a file, for a test whose
-// clock is simulated.
+// SetClock sets the modification time that pwrite, fallocate, truncate, ftruncate and utimensat give to a file, for a
+// test whose clock is simulated.
 func (*FS) SetClock(now time.Time) {
 	C.faultfs_set_clock(C.struct_timespec{tv_sec: C.long(now.Unix()), tv_nsec: C.long(now.Nanosecond())})
 }

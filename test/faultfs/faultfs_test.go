@@ -3,11 +3,13 @@ package faultfs
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -88,6 +90,31 @@ func TestDiskFillsUpBeforeACall(t *testing.T) {
 	f.Inject(Fault{Calls: Writes, Fill: true})
 	if _, err := file.WriteAt(pages('b'), 2*pageSize); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("got %v, want ENOSPC", err)
+	}
+}
+
+func TestEachWayToResizeAFileIsIntercepted(t *testing.T) {
+	for name, resize := range map[string]func(*os.File) error{
+		"ftruncate": func(file *os.File) error { return file.Truncate(1) },
+		"truncate":  func(file *os.File) error { return os.Truncate(fmt.Sprint("/proc/self/fd/", file.Fd()), 1) },
+		"fallocate": func(file *os.File) error { return unix.Fallocate(int(file.Fd()), 0, 0, 3*pageSize) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, file := withFile(t)
+			simulated := time.Unix(1e9, 0)
+			f.SetClock(simulated)
+			defer f.SetClock(time.Unix(0, 0))
+			f.Inject(Fault{Calls: Writes, Error: unix.EIO})
+			if err := resize(file); !errors.Is(err, unix.EIO) {
+				t.Errorf("got %v, want EIO", err)
+			}
+			check.Must(t, resize(file))
+			stat, err := file.Stat()
+			check.Must(t, err)
+			if !stat.ModTime().Equal(simulated) {
+				t.Errorf("got the modification time %v, want %v", stat.ModTime(), simulated)
+			}
+		})
 	}
 }
 

@@ -231,6 +231,10 @@ static const struct mount *mount_of(int call, const long *arg, struct stat *st)
 	case SYS_symlinkat:
 		path = (const char *)arg[2];
 		break;
+	case SYS_truncate: // Its path may lead through /proc.
+		if (stat((const char *)arg[0], st) < 0)
+			return NULL;
+		break;
 	default:
 		if (fstat(arg[0], st) < 0)
 			return NULL;
@@ -283,9 +287,13 @@ static long execute(int call, const long *arg)
 	if (result < 0)
 		result = -errno;
 	// A call that finds no space can still set the time.
-	bool modifies = call == SYS_pwrite64 || call == SYS_fallocate || call == SYS_ftruncate;
-	if (modifies && (result >= 0 || result == -ENOSPC) && clock_time.tv_sec != 0)
-		futimens(arg[0], now);
+	bool modifies = call == SYS_pwrite64 || call == SYS_fallocate || call == SYS_ftruncate || call == SYS_truncate;
+	if (modifies && (result >= 0 || result == -ENOSPC) && clock_time.tv_sec != 0) {
+		if (call == SYS_truncate)
+			utimensat(AT_FDCWD, (const char *)arg[0], now, 0);
+		else
+			futimens(arg[0], now);
+	}
 	return result;
 }
 
@@ -329,7 +337,7 @@ int faultfs_start(void)
 	static const int trapped[] = {
 		SYS_openat, SYS_pread64, SYS_pwrite64, SYS_fallocate, SYS_ftruncate, SYS_fsync, SYS_fdatasync,
 		SYS_sync_file_range, SYS_mkdirat, SYS_unlinkat, SYS_renameat, SYS_renameat2, SYS_symlinkat, SYS_utimensat,
-		SYS_fsetxattr, SYS_fremovexattr,
+		SYS_fsetxattr, SYS_fremovexattr, SYS_truncate,
 	};
 	enum { COUNT = sizeof trapped / sizeof *trapped, FIRST = 8 };
 	struct sock_filter filter[FIRST + COUNT + 5] = {

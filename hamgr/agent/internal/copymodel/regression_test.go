@@ -257,6 +257,21 @@ var regressions = map[string]plan{
 		{"sync", 0, 17, 29, fault{}},
 		{"move", 0, 16, 38, fault{}},
 	}},
+	"an image of a resumed copy does not count as restored": {1048576, []int{2, 2, 2}, []int{2, 2, 1}, []step{
+		{"moveHere", 0, 14, 31, fault{"restart", 12, true, 28}},
+		{"sync", 1, 22, 22, fault{"kill", 48, false, 3}},
+		{"attach", 0, 32, 11, fault{}},
+		{"moveHere", 1, 24, 1, fault{}},
+		{"resync", 0, 10, 47, fault{"unmount", 29, true, 5}},
+		{"grow", 0, 57, 8, fault{}},
+		{"grow", 1, 41, 16, fault{"delete", 14, false, 36}},
+		{"write", 1, 0, 3, fault{}},
+		{"backUpHost", 0, 17, 38, fault{}},
+		{"sync", 0, 7, 35, fault{}},
+		{"backUpHost", 1, 42, 50, fault{}},
+		{"attach", 0, 19, 16, fault{}},
+		{"write", 0, 46, 5, fault{"writeError", 8, true, 41}},
+	}},
 }
 
 // TestRegressions also lets the fault of each plan's last step happen at every earlier system call, so that the plan
