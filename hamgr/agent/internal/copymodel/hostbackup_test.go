@@ -48,12 +48,12 @@ func (w *world) backUpHost(g *guest, n, m int) {
 	}
 }
 
-// imagesWithoutChecksums returns the images in the pool whose marks record none of their last writes.
+// imagesWithoutChecksums returns the images and staging overlays in the pool whose marks record none of their last writes.
 func (w *world) imagesWithoutChecksums() (paths []string) {
 	const withoutChecksums = 32 // The attribute then has only the count, the inode and two times.
 	for _, copies := range w.list() {
 		for _, c := range copies {
-			for _, path := range c.images() {
+			for _, path := range c.Info.Files {
 				size, err := unix.Getxattr(filepath.Join(c.Dir, "replica"), "user.hamgr."+filepath.Base(path), nil)
 				if w.placeOf(path) == pool && err == nil && size <= withoutChecksums {
 					paths = append(paths, storage.DataOf(path))

@@ -272,6 +272,16 @@ var regressions = map[string]plan{
 		{"attach", 0, 19, 16, fault{}},
 		{"write", 0, 46, 5, fault{"writeError", 8, true, 41}},
 	}},
+	"a backup of the host that drops fractions of a second spares a staged copy": {992, []int{2, 1}, []int{1, 0}, []step{
+		{"sync", 0, 0, 0, fault{}},
+		{"disconnect", 0, 0, 0, fault{}},
+		{"write", 0, 50, 38, fault{}},
+		{"resync", 0, 5, 59, fault{"poolFull", 24, true, 47}},
+		{"failover", 1, 20, 23, fault{}},
+		{"commit", 0, 5, 18, fault{}},
+		{"detach", 0, 52, 27, fault{}},
+		{"backUpHost", 0, 19, 32, fault{}},
+	}},
 }
 
 // TestRegressions also lets the fault of each plan's last step happen at every earlier system call, so that the plan
