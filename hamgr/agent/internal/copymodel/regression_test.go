@@ -282,6 +282,17 @@ var regressions = map[string]plan{
 		{"detach", 0, 52, 27, fault{}},
 		{"backUpHost", 0, 19, 32, fault{}},
 	}},
+	"an unfinished copy that has given up an image for another guest is replaced": {512, []int{2, 2}, []int{1, 0}, []step{
+		{"sync", 1, 0, 0, fault{}},
+		{"seed", 0, 0, 0, fault{}},
+		{"stall", 0, 2, 39, fault{}},
+		{"sync", 0, 48, 13, fault{}},
+		{"write", 0, 57, 36, fault{}},
+		{"sync", 1, 2, 4, fault{"kill", 12, false, 6}},
+		{"commit", 0, 52, 32, fault{"flushError", 57, false, 42}},
+		{"shutDown", 0, 27, 37, fault{}},
+		{"backUpHost", 1, 29, 0, fault{}},
+	}},
 }
 
 // TestRegressions also lets the fault of each plan's last step happen at every earlier system call, so that the plan

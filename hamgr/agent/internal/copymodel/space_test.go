@@ -176,7 +176,9 @@ func (w *world) checkReuse(l *link) {
 		sameDisks := slices.EqualFunc(g.offered[c.DirGeneration], l.hello.Disks, func(a, b wire.Disk) bool {
 			return a.Target == b.Target && a.Size == b.Size
 		})
-		if c.isUseless() && sameDisks && c.size() > g.disks.allocated()/2 && !g.redundant {
+		// Another guest may have claimed the space of its images on one of the file systems.
+		reclaimed := len(w.guests) > 1 && len(c.images()) < len(l.hello.Disks)
+		if c.isUseless() && sameDisks && !reclaimed && c.size() > g.disks.allocated()/2 && !g.redundant {
 			failf("the %v of %s starts from nothing, although the host had %v", l.purpose, g.name, c)
 		}
 	}
