@@ -9,9 +9,10 @@ import (
 )
 
 // hostState prints a host's domains, its definitions with hamgr's records of them, and the names of its disk copies.
+// A check may create the empty directory for those.
 const hostState = `virsh -q list --all --name | sort
 find /etc/libvirt/qemu ` + DiskDir + `/definitions -type f -exec md5sum {} + 2>/dev/null | sort
-find ` + DiskDir + ` ! -type d | sort`
+test ! -e ` + DiskDir + ` || find ` + DiskDir + ` ! -type d | sort`
 
 // describeCluster returns the state of all hosts, and that of the cluster.
 func describeCluster(t *testing.T, b *Bed) string {
