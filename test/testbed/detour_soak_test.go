@@ -167,7 +167,9 @@ func TestManagementFailsAfterRoutingRules(t *testing.T) {
 		must(t, b.Host("h1").Cut("mgmt"))
 		awaitNetworkProblem(t, b, "h1 is cut off from the management network")
 		must(t, b.Host("h1").Heal("mgmt"))
-		awaitOn(t, b, "h2", "hamgr status | grep 'has recently failed'")
+		s, err := b.Status(t.Context(), "h2")
+		must(t, err)
+		awaitOn(t, b, s.Leader, "hamgr status | grep 'has recently failed'") // The other managers do not know.
 	})
 	verdict(t, c)
 }
