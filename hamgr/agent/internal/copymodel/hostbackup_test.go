@@ -64,12 +64,13 @@ func (w *world) imagesWithoutChecksums() (paths []string) {
 	return paths
 }
 
-// rollBack returns an image in the pool to a snapshot from before its first write.
+// rollBack returns an image in the pool to a snapshot from before its first write. It spares an unclean copy, whose count
+// a power cut can take back too, and which boots only with an operator's consent in any case.
 func (w *world) rollBack(g *guest) bool {
 	for _, c := range w.list()[g] {
 		for _, path := range c.images() {
 			_, err := unix.Getxattr(path, countAttribute, nil)
-			if c.Role != core.RoleReplica || w.placeOf(path) != pool || err != nil {
+			if c.Role != core.RoleReplica || c.State == core.CopyUnclean || w.placeOf(path) != pool || err != nil {
 				continue
 			}
 			w.log.Info("ROLL BACK " + path)
