@@ -19,20 +19,28 @@ func (c *cluster) powerOff(ctx context.Context, g *guest, role string) error {
 // withoutHost cuts a host's power and calls meanwhile. It boots the host once the guests have recovered in the way that
 // hamgr explain has predicted.
 func (c *cluster) withoutHost(ctx context.Context, host string, meanwhile func() error) error {
-	competing := slices.DeleteFunc(slices.Clone(c.guests), func(g *guest) bool {
-		return g.host != host && g.backup != host
-	})
+	competing := c.guestsUsing(host)
 	err := c.eachGuest(ctx, func(ctx context.Context, g *guest) error { return c.predict(ctx, g, host) })
 	if err != nil {
 		return err
 	}
-	// Guests that need a new replica at the same time get their hosts in the order in which they are ready.
-	for _, g := range competing {
-		if len(competing) > 1 {
+	allowAnyOrder(competing)
+	return c.whileOff(ctx, host, meanwhile, func() error { return c.settleWithoutHost(ctx) })
+}
+
+// guestsUsing returns the guests that run on a host or have their replica there.
+func (c *cluster) guestsUsing(host string) []*guest {
+	return slices.DeleteFunc(slices.Clone(c.guests), func(g *guest) bool { return g.host != host && g.backup != host })
+}
+
+// allowAnyOrder drops the predicted backup hosts if several guests need a new replica at the same time. They get their
+// hosts in the order in which they are ready and the hosts have answered for them.
+func allowAnyOrder(competing []*guest) {
+	if len(competing) > 1 {
+		for _, g := range competing {
 			g.nextBackup = ""
 		}
 	}
-	return c.whileOff(ctx, host, meanwhile, func() error { return c.settleWithoutHost(ctx) })
 }
 
 // whileOff cuts a host's power, makes the calls, and boots the host again.
@@ -49,7 +57,8 @@ func (c *cluster) whileOff(ctx context.Context, host string, calls ...func() err
 
 // evacuate drains a host, and checks that it is empty.
 func (c *cluster) evacuate(ctx context.Context, host string) error {
-	for _, g := range c.guests {
+	competing := c.guestsUsing(host)
+	for _, g := range competing {
 		if g.host == host {
 			g.host = g.backup
 		}
@@ -57,6 +66,7 @@ func (c *cluster) evacuate(ctx context.Context, host string) error {
 	if err := c.planDrain(ctx, host); err != nil {
 		return err
 	}
+	allowAnyOrder(competing)
 	if err := errors.Join(c.sh(ctx, host, "hamgr drain %s", host), c.settleWithoutHost(ctx)); err != nil {
 		return err
 	}
