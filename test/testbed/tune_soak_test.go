@@ -89,6 +89,8 @@ virsh -q define /tmp/g1.xml`)
 	wantLegacyDevices(t, b, "h1", "g1", 7)
 	onHost(t, b, "h1", "virsh -q detach-device-alias g1 ua-mine --live")
 	awaitOn(t, b, "h1", `! virsh dumpxml g1 | grep -q "alias name='ua-mine'"`)
+	// The guest answers ARP requests on all its cards, so the client may have learned the address of the removed one.
+	onHost(t, b, "client", "ip neigh flush all")
 	onHost(t, b, "h1", card+" --live --alias ua-mine && "+card+" --live")
 
 	c := protect(t, b)
