@@ -58,7 +58,16 @@ func (g *busyGuest) Checkpoint(_ context.Context, c *wire.Checkpoint, stopped, s
 type silentOutput struct{ *fakeOutput }
 
 func (silentOutput) AwaitOutput(ctx context.Context, deadline time.Time) (bool, error) {
-	return false, wait.Sleep(ctx, time.Until(deadline))
+	_ = wait.Sleep(ctx, time.Until(deadline)) // For a buffer, the end of ctx is no error.
+	return false, nil
+}
+
+// alignWithTicks sleeps until a fixed time after the origin of wait.Tick, which depends on when the process started.
+// Simulated time begins decades before that origin, so it is the next multiple of a century.
+func alignWithTicks(t *testing.T, phase time.Duration) {
+	t.Helper()
+	const century = 100 * 365 * 24 * time.Hour
+	check.Must(t, wait.Sleep(t.Context(), wait.UntilTick(century)+phase))
 }
 
 // runGuest does what Copy does after the initial sync, and then runs epochs until the guest has been busy for some.
@@ -99,7 +108,8 @@ func TestBusyGuestStaysProtected(t *testing.T) {
 		name      string
 		rate      float64
 		idleFor   time.Duration
-		estimated float64 // the rate that earlier checkpoints suggest
+		estimated float64       // the rate that earlier checkpoints suggest
+		phase     time.Duration // of the samples of the vCPUs
 	}{
 		{name: "from the first epoch", rate: 500e6},
 		{name: "from the first epoch", rate: 1500e6},
@@ -107,9 +117,11 @@ func TestBusyGuestStaysProtected(t *testing.T) {
 		{name: "suddenly", rate: 3000e6, idleFor: 3 * time.Second},
 		{name: "after small deltas", rate: 450e6, idleFor: 3 * time.Second, estimated: 2e9},
 		{name: "after small deltas", rate: 1500e6, idleFor: 3 * time.Second, estimated: 2e9},
+		{name: "between samples", rate: 450e6, idleFor: 3 * time.Second, estimated: 2e9, phase: 36 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprintf("%s at %.0f MB per s", c.name, c.rate/1e6), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				alignWithTicks(t, c.phase)
 				f := newFixture(t, core.Buffer)
 				f.serve(gigabit, 0)
 				f.checkpoints.flow.rate = c.estimated
