@@ -2,4 +2,4 @@
 package release
 
 // Newest is the commit of the newest release. "Making a release" in CONTRIBUTING.md describes how to advance it.
-const Newest = "7b00f26a434e3ddbb4021fd5035749e167a09a4e"
+const Newest = "861cde258380954f5ef2f9ee6d8574ed5d54bb87"
