@@ -14,7 +14,7 @@ import (
 // AddVolume mounts an empty volume in a running host that shares this machine's kernel. Like the volumes in Spec, it is
 // mounted again at every boot.
 func (h *Host) AddVolume(spec Volume) error {
-	v, err := volume.New(spec.Size)
+	v, err := spec.create()
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,15 @@ import (
 type Volume struct {
 	Dir  string // mount point inside the host
 	Size int64  // in bytes
+
+	Speed *volume.Speed // makes the device a slow one, whose speed can be changed later
+}
+
+func (v Volume) create() (*volume.Volume, error) {
+	if v.Speed != nil {
+		return volume.NewSlow(v.Size, *v.Speed)
+	}
+	return volume.New(v.Size)
 }
 
 // volumes holds the volumes of one host, in the order of hostSpec.Volumes.
@@ -60,7 +69,7 @@ func (vs *volumes) powerOn(specs []Volume) (mounts []*os.File, err error) {
 }
 
 func (vs *volumes) create(spec Volume) error {
-	v, err := volume.New(spec.Size)
+	v, err := spec.create()
 	if err == nil {
 		vs.list = append(vs.list, v)
 	}

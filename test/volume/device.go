@@ -38,7 +38,8 @@ func attachLoop(image *os.File) (*os.File, error) {
 		return nil, err
 	}
 	defer control.Close()
-	config := unix.LoopConfig{Fd: uint32(image.Fd())}
+	// The device inherits O_DIRECT from the image, and then has several requests in flight.
+	config := unix.LoopConfig{Fd: uint32(image.Fd()), Size: sectorSize}
 	config.Info.Flags = unix.LO_FLAGS_AUTOCLEAR | unix.LO_FLAGS_PARTSCAN
 	for range 100 { // another process can take the free device first
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)

@@ -4,19 +4,23 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
 
-// mount creates a mount that is not attached anywhere, with one option.
-func mount(fsType, key, value string) (*os.File, error) {
+// mount creates a mount that is not attached anywhere, with options that are pairs of a key and a value.
+func mount(fsType string, options ...string) (*os.File, error) {
 	context, err := unix.Fsopen(fsType, unix.FSOPEN_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("mount %s: %w", fsType, err)
 	}
 	defer unix.Close(context)
-	if err := errors.Join(unix.FsconfigSetString(context, key, value), unix.FsconfigCreate(context)); err != nil {
-		return nil, fmt.Errorf("mount %s with %s=%s: %w", fsType, key, value, err)
+	for option := range slices.Chunk(options, 2) {
+		err = errors.Join(err, unix.FsconfigSetString(context, option[0], option[1]))
+	}
+	if err := errors.Join(err, unix.FsconfigCreate(context)); err != nil {
+		return nil, fmt.Errorf("mount %s with %q: %w", fsType, options, err)
 	}
 	fd, err := unix.Fsmount(context, unix.FSMOUNT_CLOEXEC, 0)
 	if err != nil {

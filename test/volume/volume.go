@@ -1,15 +1,17 @@
 // Package volume provides a real file system whose storage can be made to fail: ext4 on a loop device that is backed by
-// memory. A volume can lose power, fail write-back with EIO, die, and run out of space as a thin volume does.
+// memory. A volume can lose power, fail write-back with EIO, die, and run out of space as a thin volume does. It can
+// also be as slow as a SAN or a hard disk.
 //
 // The file system is never attached to the caller's mount namespace. It exists only as long as a file descriptor refers
 // to it, so the kernel releases the mount, the loop device and the memory when the process exits or is killed.
 //
-// The package needs root, mkfs.ext4 and Linux 5.8. It starts no goroutines.
+// The package needs root, mkfs.ext4 and Linux 5.8. A slow volume has a server process, for which one goroutine waits.
 package volume
 
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strconv"
@@ -20,7 +22,8 @@ import (
 )
 
 const (
-	blockSize = 4096
+	blockSize  = 4096
+	sectorSize = 512
 
 	// MinSize is the size of the smallest volume, in bytes.
 	MinSize = 32 << 20
@@ -40,6 +43,8 @@ type Volume struct {
 	size     int64
 	metadata int64 // length of the journal and the tables, which are at the start of the device
 	dir      string
+	slow     bool
+	speeds   io.WriteCloser // to the server of a slow volume
 
 	mu     sync.Mutex
 	pool   *os.File // mount of the tmpfs that holds the image
@@ -77,7 +82,14 @@ func (v *Volume) create() (err error) {
 	if err := image.Truncate(partitionStart + v.size); err != nil {
 		return err
 	}
-	if v.device, err = newDevice(image, v.size); err != nil {
+	backing := image
+	if v.slow {
+		if backing, v.speeds, err = delayed(image); err != nil {
+			return err
+		}
+		defer backing.Close()
+	}
+	if v.device, err = newDevice(backing, v.size); err != nil {
 		return err
 	}
 	if err := v.format(); err != nil {
@@ -158,6 +170,9 @@ func (v *Volume) Close() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	var errs []error
+	if v.speeds != nil {
+		errs = append(errs, v.speeds.Close())
+	}
 	files := []*os.File{v.root, v.pool}
 	if v.device != nil {
 		files = append(files, v.device.loop)

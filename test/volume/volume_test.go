@@ -72,7 +72,7 @@ func TestWriteBackFails(t *testing.T) {
 	}
 }
 
-// TestKillLeavesNothing kills a process that has created a volume and attached it in its own mount namespace.
+// TestKillLeavesNothing kills a process that has created a slow volume and attached it in its own mount namespace.
 func TestKillLeavesNothing(t *testing.T) {
 	if dir := os.Getenv("VOLUME_TEST_DIR"); dir != "" {
 		holdVolume(t, dir)
@@ -103,7 +103,7 @@ func TestKillLeavesNothing(t *testing.T) {
 }
 
 func holdVolume(t *testing.T, dir string) {
-	v := ForTest(t, MinSize)
+	v := slowForTest(t, HardDisk)
 	mount, err := v.Mount()
 	check.Must(t, err)
 	check.Must(t, Attach(mount, dir))
