@@ -4,7 +4,7 @@
 // Start with testbed.go. The test files are mostly end-to-end tests, each named after its subject.
 //
 //	hosts         configure.go, programs.go, join.go, services.go, rootfs.go, accel.go
-//	guests        guest.go, debian.go, large*.go, crowd.go, ordered.go, savedguest.go
+//	guests        guest.go, debian.go, large*.go, crowd.go, ordered.go, savedguest.go, loadguest.go
 //	using hamgr   command.go, status.go, wait.go, alarms.go
 //	clients       client.go, ledger.go, records.go, talkers.go, report.go
 //	faults        scenario.go, link.go, hostdisk.go, volumes.go
@@ -77,6 +77,8 @@ type Bed struct {
 	restoreGuests bool   // see Options
 	saveIdle      bool   // see StartSaved
 	root          string // the hosts' root file system
+
+	builtLoadGuest bool
 }
 
 // slow returns the factor by which the hosts' clocks are slowed.
