@@ -46,8 +46,19 @@ func (s guestOnHost) awaitUnreplicated(ctx context.Context) error {
 
 // qmp sends a command to the guest's QEMU.
 func (s guestOnHost) qmp(ctx context.Context, command string, out any) error {
-	request := fmt.Sprintf(`{"execute": %q}`, command)
-	text, err := s.Host(s.host).Exec(ctx, "virsh", "-q", "qemu-monitor-command", s.name, request)
+	return s.qmpWith(ctx, command, object{}, out)
+}
+
+// object is a JSON object for QEMU's monitor.
+type object = map[string]any
+
+// qmpWith is like qmp for a command with arguments.
+func (s guestOnHost) qmpWith(ctx context.Context, command string, arguments object, out any) error {
+	request, err := json.Marshal(object{"execute": command, "arguments": arguments})
+	if err != nil {
+		return err
+	}
+	text, err := s.Host(s.host).Exec(ctx, "virsh", "-q", "qemu-monitor-command", s.name, string(request))
 	if err != nil {
 		return err
 	}

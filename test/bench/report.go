@@ -73,7 +73,7 @@ func (r *Report) Write(dir string) error {
 func (r *Report) missed() error {
 	var list []string
 	for _, f := range r.Figures {
-		if f.OK != nil && !*f.OK {
+		if f.OK != nil && !*f.OK && !f.Target.Advisory {
 			list = append(list, fmt.Sprintf("%s is %s %s, %s", f.Name, number(f.Value), f.Unit, f.Target))
 		}
 		if f.Verdict == regression {

@@ -1,10 +1,20 @@
 package main
 
-// Target is a bound that a value must keep on any machine, such as no lost transactions. Speeds and times have no
-// target: they are compared with the release's.
+// Target is a bound that a value must keep on any machine, such as no lost transactions. Speeds and times are
+// compared with the release's, and have at most an advisory target.
 type Target struct {
 	AtMost  *float64 `json:"at_most,omitempty"`
 	AtLeast *float64 `json:"at_least,omitempty"`
+
+	Advisory bool `json:"advisory,omitempty"` // Missing it does not fail the run.
+}
+
+// advisory returns a copy of the target, if there is one, that does not fail the run.
+func (t *Target) advisory() *Target {
+	if t == nil {
+		return nil
+	}
+	return &Target{AtMost: t.AtMost, AtLeast: t.AtLeast, Advisory: true}
 }
 
 // AtMost is a target from above.
