@@ -65,8 +65,8 @@ func Start(ctx context.Context, c *qmp.Client, d Disk, serve func(*net.UnixConn)
 	}
 	err = c.Execute(ctx, "drive-mirror", map[string]any{
 		"job-id": name, "device": d.Node, "mode": "existing", "sync": sync, "copy-mode": mode, "speed": d.Speed,
-		"buf-size": CopyBuffer,
-		"target":   fmt.Sprintf(`json:{"driver":"raw","discard":"unmap","file":{"driver":"nbd","discard":"unmap","export":%q,"server":{"type":"fd","str":%q}}}`, d.Name, name),
+		"buf-size": CopyBuffer, "granularity": jobGranularity(d),
+		"target": fmt.Sprintf(`json:{"driver":"raw","discard":"unmap","file":{"driver":"nbd","discard":"unmap","export":%q,"server":{"type":"fd","str":%q}}}`, d.Name, name),
 	}, nil)
 	if _, refused := errors.AsType[*qmp.CommandError](err); refused {
 		ours.Close()
@@ -78,6 +78,20 @@ func Start(ctx context.Context, c *qmp.Client, d Disk, serve func(*net.UnixConn)
 }
 
 const writeBlocking = "write-blocking"
+
+// jobGranularity returns the size of a job's chunks in bytes, or 0 for QEMU's default. QEMU lets only one write at a
+// time into each chunk, so a job that copies nothing gets the smallest chunks for which its bitmaps stay within 8 MiB.
+func jobGranularity(d Disk) uint64 {
+	const sector, largest, maxBits = 512, 64 << 10, 64 << 20
+	if !d.Rest {
+		return 0
+	}
+	bytes := uint64(sector)
+	for d.Size > bytes*maxBits && bytes < largest {
+		bytes *= 2
+	}
+	return bytes
+}
 
 // CanBlockWrites reports whether QEMU supports BlockWrites, as it does since version 8.2.
 func CanBlockWrites(ctx context.Context, c *qmp.Client) (bool, error) {
