@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -18,11 +19,11 @@ import (
 // diskFile is the copy of one disk: a raw image, or an overlay. Holes are zeroes, and take no room.
 type diskFile struct {
 	*os.File
-	overlay *layout     // nil: the image is raw
-	busy    atomic.Bool // with writing back
-	opened  os.FileInfo // its identity and its size
-	on      FileSystem  // with its data
-	pool    string      // the directory with its data; empty if that is the copy's own
+	overlay *layout      // nil: the image is raw
+	changes atomic.Int32 // the calls of writeBack that are not dealt with yet
+	opened  os.FileInfo  // its identity and its size
+	on      FileSystem   // with its data
+	pool    string       // the directory with its data; empty if that is the copy's own
 
 	// The kernel reports a write-back error once to each descriptor that was open when it occurred. Polling has its
 	// own descriptor, so that it cannot consume the error that a concurrent sync must see.
@@ -188,15 +189,20 @@ func (f *diskFile) punch(at, length int64) error {
 // runs from this file. That may wait for a busy disk, and a commit must not. So it is done in a goroutine
 // of its own, at most one for each file.
 func (f *diskFile) writeBack() {
-	if mutant.Is(mutant.SkipFlush) || !f.busy.CompareAndSwap(false, true) {
-		return // the next commit comes soon
+	if mutant.Is(mutant.SkipFlush) || f.changes.Add(1) > 1 {
+		return
 	}
 	go func() {
-		defer f.busy.Store(false)
-		// This call does not consume a write-back error, so the next poll or sync reports it.
-		_ = f.control("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) })
+		for seen := int32(1); seen > 0; seen = f.changes.Add(-seen) {
+			// This call does not consume a write-back error, so the next poll or sync reports it.
+			_ = f.control("sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) })
+			time.Sleep(writeBackInterval)
+		}
 	}()
 }
+
+// writeBackInterval lets the writes of frequent commits reach the device together.
+const writeBackInterval = 10 * time.Millisecond
 
 // writeBackError reports whether the kernel has failed to write a part of the file. It does not wait for the device.
 func (f *diskFile) writeBackError() error {

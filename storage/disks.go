@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/buffers"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/mutant"
 	"github.com/hamgr/hamgr/internal/safepath"
@@ -55,6 +55,7 @@ type Disks struct {
 	staging   *staging              // what is not in the files yet; nil: they have all
 	snapshots []*Snapshot
 	follower  *Follower
+	pacer     *pacer   // nil unless Pace is in effect
 	late      [][]byte // of the mistake LoseCommittedWrites
 
 	described      bool       // WriteHello has succeeded
@@ -72,6 +73,8 @@ type diskEpoch struct {
 	writes   uint64   // that have arrived
 	expected uint64
 	ended    bool // expected is known
+
+	prefetched <-chan struct{} // closed when the frames need no more reads; may be nil
 }
 
 // CreateDisks creates dir with an empty file for each disk. For a guest without disks it creates nothing. It replaces
@@ -161,10 +164,11 @@ func (d *Disks) Format(i int) string {
 // Add takes the payload of a DISK frame, which stays the caller's. An error leaves the last commit as
 // it is, and this epoch incomplete.
 func (d *Disks) Add(epoch uint64, payload []byte) error {
-	return d.withSpace(func() error { return d.add(epoch, payload) })
+	prefetched := d.prefetch(payload)
+	return d.withSpace(func() error { return d.add(epoch, payload, prefetched) })
 }
 
-func (d *Disks) add(epoch uint64, payload []byte) error {
+func (d *Disks) add(epoch uint64, payload []byte, prefetched <-chan struct{}) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.broken != nil {
@@ -184,6 +188,7 @@ func (d *Disks) add(epoch uint64, payload []byte) error {
 	if !d.copied && epoch <= 1 || mutant.Is(mutant.ApplyOpenEpoch) {
 		if err = d.applyAtOnce(payload); err == nil {
 			e.writes += writes
+			d.pacer.record(payload)
 		}
 		return err
 	}
@@ -201,7 +206,10 @@ func (d *Disks) add(epoch uint64, payload []byte) error {
 		return err
 	}
 	d.staged += len(payload)
-	e.writes, e.frames = e.writes+writes, append(e.frames, bytes.Clone(payload))
+	e.writes, e.frames = e.writes+writes, append(e.frames, buffers.Clone(payload))
+	if prefetched != nil {
+		e.prefetched = prefetched
+	}
 	return nil
 }
 
@@ -305,7 +313,10 @@ func (d *Disks) commit(epoch uint64) error {
 			return d.fail(err)
 		}
 		d.staged -= len(p)
+		d.pacer.record(p)
+		buffers.Put(p)
 	}
+	d.pacer.noteCommit()
 	endChange(d.allFiles()...)
 	delete(d.epochs, epoch)
 	d.committed = epoch

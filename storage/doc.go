@@ -9,7 +9,7 @@
 //
 // The guest's disks are a part of the replica (Disk, Disks). They are files of their own, on a real
 // disk: what the guest writes in an epoch is staged and applied as its pages are. The only goroutines
-// are those in which changed files are written back to their disk, and a resync is merged.
+// are those in which files are read ahead, written back and flushed, and a resync is merged.
 //
 // A copy is one set of a guest's disk images in a directory. A session is one replication connection from the primary,
 // and a commit is a checkpoint that was applied to the images. The mark is the metadata file that names the last commit.
@@ -21,6 +21,7 @@
 //	a copy's life  open.go, continue.go, flush.go, seal.go, promote.go, demote.go, remove.go
 //	metadata       info.go, inspect.go, mark.go, metadata.go, manifest.go, labels.go
 //	resyncs        checksums.go, staging.go, stagedwrite.go, merge.go
+//	speed          pacing.go, prefetch.go
 //	readers        snapshot*.go, view.go, seed.go
 //	free space     space.go, claim.go, reserve.go, nospace.go, evict*.go
 //	failures       failure.go, healthcheck.go, stall.go

@@ -32,7 +32,7 @@ func newFaulty(t *testing.T, disk wire.Disk, filled uint64) *faulty {
 	check.Must(t, err)
 	t.Cleanup(func() { f.Close() })
 	check.Must(t, f.WriteHello(wire.Hello{Session: "a"}))
-	f.files[0].busy.Store(true) // only a flush writes to the device, which makes the tests deterministic
+	f.files[0].changes.Store(1) // only a flush writes to the device, which makes the tests deterministic
 	check.Must(t, f.commit(1, 0, filled, 'a'))
 	f.flush()
 	return f

@@ -92,7 +92,7 @@ func (l *life) adopt(d *Disks, err error) error {
 		l.Disks = d
 		l.Use(NewClaim(PriorityResync, nil))
 		for _, f := range d.files {
-			f.busy.Store(true) // A write-back in the background would keep the file open after Close.
+			f.changes.Store(1) // A write-back in the background would keep the file open after Close.
 		}
 	}
 	return err

@@ -21,7 +21,7 @@ func newMerging(t *testing.T) *faulty {
 	f := newFaulty(t, rawDisk, 2*mib)
 	check.Must(t, f.Seal())
 	f.resync(mib)
-	f.files[0].busy.Store(true) // Background write-back would hide a missing flush.
+	f.files[0].changes.Store(1) // Background write-back would hide a missing flush.
 	f.commitWithoutMerge()
 	f.mergeBatch() // This records the overlay.
 	return f

@@ -30,7 +30,7 @@ func newPooled(t *testing.T, filled uint64) pooled {
 	check.Must(t, err)
 	t.Cleanup(func() { f.Close() })
 	check.Must(t, errors.Join(SetPoolNames(f.path, f.layout), f.WriteHello(wire.Hello{Session: "a", Disks: f.layout})))
-	f.files[0].busy.Store(true)
+	f.files[0].changes.Store(1)
 	check.Must(t, f.commit(1, 0, filled, 'a'))
 	f.flush()
 	return pooled{f, pool}

@@ -13,16 +13,21 @@ import (
 // awaitWritable waits for whatever is likely to block the writes of an epoch, without holding a lock or changing an
 // image. A failover has to wait for a commit that is half applied, but can skip one that is still waiting here.
 //
-// Writes go to the page cache, so a stalled device mostly blocks them in two ways: punching a hole waits for the
-// write-back of its range, and every write waits for a blocked journal.
+// Writes go to the page cache, so a stalled device mostly blocks them in three ways: a partial write waits for
+// the rest of its page, punching a hole waits for the write-back of its range, and every write waits for the journal.
 func (d *Disks) awaitWritable(epoch uint64) error {
 	d.mu.Lock()
 	files := d.files
 	var frames [][]byte
+	var prefetched <-chan struct{}
 	if e := d.epochs[epoch]; e != nil && len(e.frames) > 0 && d.copied {
 		frames, d.markBehind = e.frames, true // Rewriting the mark probes the journal.
+		prefetched = e.prefetched
 	}
 	d.mu.Unlock()
+	if prefetched != nil {
+		<-prefetched
+	}
 
 	var probed []*diskFile
 	for _, payload := range frames {

@@ -2,6 +2,7 @@ package wait
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -17,15 +18,17 @@ func Notify(c chan<- struct{}) {
 // WithEvents returns a context that is also cancelled when one of the channels is ready. It ignores nil channels.
 func WithEvents(ctx context.Context, events ...<-chan struct{}) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancel(ctx)
-	for _, c := range events {
-		if c == nil {
-			continue
-		}
+	for group := range slices.Chunk(events, 4) { // A goroutine for each channel would add to the latency of each epoch.
+		var c [4]<-chan struct{}
+		copy(c[:], group)
 		go func() {
 			defer end()
 			select {
 			case <-ctx.Done():
-			case <-c:
+			case <-c[0]:
+			case <-c[1]:
+			case <-c[2]:
+			case <-c[3]:
 			}
 		}()
 	}

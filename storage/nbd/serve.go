@@ -15,12 +15,14 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/buffers"
 )
 
 // Target takes what the client writes, one call at a time. A call ends when the write may be
 // acknowledged.
 type Target interface {
-	// Write is given MaxWrite bytes at most. The data belongs to the target from now on.
+	// Write is given MaxWrite bytes at most. The data belongs to the target from now on, and is from buffers.Get.
 	Write(offset uint64, data []byte) error
 	// Zero is for zeroes, and for data that the guest does not need any more (discard).
 	Zero(offset, length uint64) error
@@ -153,7 +155,7 @@ func (s *server) do(r request) (failed syscall.Errno, err error) {
 // write reads all of the data, even when the target has refused a part of it: the next request comes after.
 func (s *server) write(offset, length uint64) (failed syscall.Errno, err error) {
 	for length > 0 {
-		data := make([]byte, min(length, MaxWrite))
+		data := buffers.Get(int(min(length, MaxWrite)))
 		if _, err := io.ReadFull(s.in, data); err != nil {
 			return failed, err
 		}

@@ -25,12 +25,21 @@ type compressor struct {
 
 // appendFrame appends a frame of the given type, or a COMPRESSED frame that contains it.
 func (c *compressor) appendFrame(out []byte, t Type, payload []byte) []byte {
+	out, ok := c.compress(out, t, payload)
+	if ok {
+		return out
+	}
+	return appendFrame(out, t, payload)
+}
+
+// compress appends a COMPRESSED frame, or returns false and appends nothing.
+func (c *compressor) compress(out []byte, t Type, payload []byte) (_ []byte, ok bool) {
 	if !c.enabled || len(payload) < minCompressed {
-		return appendFrame(out, t, payload)
+		return out, false
 	}
 	if c.skip > 0 {
 		c.skip--
-		return appendFrame(out, t, payload)
+		return out, false
 	}
 
 	start, body := len(out), len(out)+headerSize+2
@@ -39,14 +48,14 @@ func (c *compressor) appendFrame(out []byte, t Type, payload []byte) []byte {
 	if size > len(payload)-len(payload)/8 {
 		c.backoff = min(2*c.backoff+1, maxSkipped)
 		c.skip = c.backoff
-		return appendFrame(out, t, payload)
+		return out, false
 	}
 
 	c.backoff = 0
 	out = out[:body+size]
 	binary.BigEndian.PutUint16(out[start+headerSize:], uint16(t))
 	putHeader(out[start:], TypeCompressed)
-	return out
+	return out, true
 }
 
 // decompress returns the frame that the payload of a COMPRESSED frame contains. It reuses and grows *buf.

@@ -93,8 +93,9 @@ func (s *Sender) writeDisk(frame []byte) error {
 		return nil
 	}
 	s.disk = frame // it may have grown
-	if s.diskCompressor.enabled {
-		s.compressedDisk = s.diskCompressor.appendFrame(s.compressedDisk[:0], TypeDisk, frame[headerSize:])
+	var compressed bool
+	s.compressedDisk, compressed = s.diskCompressor.compress(s.compressedDisk[:0], TypeDisk, frame[headerSize:])
+	if compressed {
 		return s.out.write(s.compressedDisk)
 	}
 	putHeader(frame, TypeDisk)

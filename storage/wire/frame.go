@@ -28,6 +28,7 @@ const (
 	TypeSums
 	TypeDiffer
 	TypeCompressed
+	TypeGrant
 )
 
 const (
@@ -93,7 +94,7 @@ func readFrame(r io.Reader, buf *[]byte) (Type, []byte, error) {
 		if crc32.Checksum(p, castagnoli) != binary.BigEndian.Uint32(h[8:]) {
 			return 0, nil, fmt.Errorf("%w: checksum of a frame of type %d", ErrCorrupt, t)
 		}
-		if t >= TypeHello && t <= TypeCompressed {
+		if t >= TypeHello && t <= TypeGrant {
 			return t, p, nil
 		}
 		if h[3]&mustUnderstand != 0 {

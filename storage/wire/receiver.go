@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 )
 
 // Frame is one frame as received. Payload is valid until the next call of Next. That of DEVICE_STATE is the whole
@@ -29,6 +30,8 @@ type Receiver struct {
 	conn net.Conn
 	in   *bufio.Reader
 	buf  []byte
+
+	sending sync.Mutex // keeps a GRANT out of another frame
 
 	decompressed []byte // the payload that the last COMPRESSED frame contained
 
@@ -184,6 +187,8 @@ func (r *Receiver) sendJSON(t Type, v any) error {
 }
 
 func (r *Receiver) send(t Type, p []byte) error {
+	r.sending.Lock()
+	defer r.sending.Unlock()
 	_, err := r.conn.Write(appendFrame(nil, t, p))
 	return err
 }

@@ -34,6 +34,8 @@ type Hello struct {
 
 	AwaitsTrial bool `json:"awaits_trial,omitempty"` // the primary understands Committed.Unproven
 
+	Grants bool `json:"grants,omitempty"` // the primary reads GRANT frames
+
 	Suspect bool `json:"suspect,omitempty"` // a disk may have a bad sector, so no bootable copy may be given up
 
 	Session string   `json:"session,omitempty"` // its name; no other has had it
@@ -97,6 +99,9 @@ type Sender struct {
 	buf  []byte
 	disk []byte    // for the frames of Disk
 	way  *shipment // of the checkpoint under way; nil: none is
+
+	replies   chan reply // nil unless FollowGrants was called
+	readError error      // valid once replies is closed
 
 	pages          pageEncoder // used by the shipment while there is one
 	diskCompressor compressor
@@ -163,7 +168,7 @@ func (s *Sender) Hello(ctx context.Context, h Hello) (a Accepted, err error) {
 
 // answer reads the backup's next frame, which is of this type, or its refusal.
 func (s *Sender) answer(want Type) ([]byte, error) {
-	t, p, err := readFrame(s.conn, &s.buf)
+	t, p, err := s.nextReply()
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil, errors.New("the backup host closed the connection")
@@ -230,8 +235,13 @@ func (s *Sender) Ship(ctx context.Context, c *Checkpoint) error {
 // End ends an epoch in which nothing but disks was copied. Sent again, it asks whether the backup has the epoch.
 func (s *Sender) End(ctx context.Context, c *Checkpoint) error {
 	c.ending = time.Now()
+	s.out.holding.Store(false)
 	return s.during(ctx, func() error { return s.out.write(c.end()) })
 }
+
+// ExpectEnd keeps small frames back until End, which must follow soon. That saves a packet, and a wake-up of the backup
+// host.
+func (s *Sender) ExpectEnd() { s.out.holding.Store(true) }
 
 func (c *Checkpoint) end() []byte {
 	end := binary.BigEndian.AppendUint64(nil, c.epoch)

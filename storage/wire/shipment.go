@@ -108,7 +108,9 @@ type writer struct {
 	conn net.Conn
 	sent atomic.Uint64
 
-	small []byte // for frames that go together; guarded by mu
+	small   []byte // for frames that go together; guarded by mu
+	held    []byte // frames that wait for the END of their epoch; guarded by mu
+	holding atomic.Bool
 
 	mu  sync.Mutex // held while frames are written, so whoever waits for it needs a context that ends the connection
 	err error      // of the first call that failed: nothing may follow half a frame
@@ -119,6 +121,15 @@ func (w *writer) write(frames ...[]byte) error {
 	defer w.mu.Unlock()
 	if w.err != nil || totalSize(frames) == 0 {
 		return w.err
+	}
+	if w.holding.Load() && len(w.held)+totalSize(frames) < smallMost {
+		for _, f := range frames {
+			w.held = append(w.held, f...)
+		}
+		return nil
+	}
+	if len(w.held) > 0 {
+		frames, w.held = append([][]byte{w.held}, frames...), w.held[:0]
 	}
 	bufs := net.Buffers(w.together(frames))
 	n, err := bufs.WriteTo(w.conn)

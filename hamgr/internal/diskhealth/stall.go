@@ -48,6 +48,35 @@ func (m *Monitor) Stalled(ctx context.Context, paths ...string) map[string]core.
 	return stalled
 }
 
+// idleTime is how long a device with pending requests may complete none before WatchProgress calls it stalled.
+const idleTime = 750 * time.Millisecond
+
+// WatchProgress returns a function that reports whether the part with a path has stopped working, for one goroutine
+// that calls it regularly while its own requests are waiting. It tells a stall from a long queue within a second if the
+// device has counters, and otherwise goes by the worker's verdict. It never waits.
+func (m *Monitor) WatchProgress() func(path string) (stalled bool) {
+	type progress struct {
+		completed string
+		since     time.Time
+	}
+	seen := map[*Worker]progress{}
+
+	return func(path string) bool {
+		w, target := m.workerOf(path)
+		if w == nil {
+			return false
+		}
+		completed := w.device.completed()
+		if completed == "" {
+			return w.partFor(target).Health == core.HealthStalled
+		}
+		if seen[w].completed != completed {
+			seen[w] = progress{completed, time.Now()}
+		}
+		return time.Since(seen[w].since) >= idleTime
+	}
+}
+
 // locateAll returns the part of each path that is on one. The other results are by the name of the part.
 func (m *Monitor) locateAll(paths []string) (map[string]place, map[string][]string, map[string]device) {
 	m.mu.Lock()

@@ -4,8 +4,10 @@ import (
 	"context"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -73,4 +75,44 @@ func TestStalledProbesNothingForANetworkDisk(t *testing.T) {
 			t.Errorf("got probes of %v, want none", h.disks)
 		}
 	})
+}
+
+func TestWatchProgressTellsAStallFromALongQueue(t *testing.T) {
+	onFakeHost(t, func(t *testing.T, h *fakeHost) {
+		counters := &countingDisk{}
+		w := &Worker{device: counters}
+		at, _ := h.locate("/ssd/a")
+		h.parts[at.name] = &watched{Worker: w}
+		stalled := h.WatchProgress()
+		want := func(when string, want bool) {
+			t.Helper()
+			stalled("/ssd/a")
+			time.Sleep(idleTime)
+			if got := stalled("/ssd/a"); got != want {
+				t.Errorf("%s: got stalled = %t, want %t", when, got, want)
+			}
+		}
+
+		want("without counters", false)
+		w.part.Health = core.HealthStalled
+		want("without counters, after the worker's verdict", true)
+		counters.count, counters.step = 1, 1
+		want("while requests complete", false)
+		counters.step = 0
+		want("while none does", true)
+		if (*Monitor)(nil).WatchProgress()("/ssd/a") {
+			t.Error("got a stall of storage that is not watched")
+		}
+	})
+}
+
+// countingDisk completes step requests between two looks at it.
+type countingDisk struct {
+	device
+	count, step int
+}
+
+func (d *countingDisk) completed() string {
+	d.count += d.step
+	return strings.Repeat("x", d.count)
 }

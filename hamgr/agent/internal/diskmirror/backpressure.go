@@ -1,9 +1,17 @@
 package diskmirror
 
-import "time"
+import (
+	"cmp"
+	"fmt"
+	"time"
 
-// A guest has to wait if it writes faster than the link can carry, or than the backup host can commit. This file keeps
-// those waits short.
+	"github.com/hamgr/hamgr/internal/pacing"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A guest has to wait if it writes faster than the link can carry, than the backup host can commit, or than its device
+// can flush (credit.go). This file keeps those waits short.
 
 const (
 	minQueued     = 2 << 20
@@ -16,8 +24,6 @@ const (
 	maxBlocked = 4 * time.Second
 	// widening is the factor by which queue.widen enlarges the window.
 	widening = 4
-	// copyGranule is the usual minimum size of the writes with which QEMU copies a disk.
-	copyGranule = 64 << 10
 )
 
 // window is the capacity of the queue in bytes, between minQueued and maxQueued. It follows the speed of the link.
@@ -39,27 +45,143 @@ func (w *window) adjust(queued, sent int, took time.Duration) {
 }
 
 const (
-	minEpochBytes     = 4 << 20
-	initialEpochBytes = 16 << 20
-	maxEpochBytes     = 64 << 20
-	// commitTarget is how long the backup host should need to commit the writes of a full epoch.
-	commitTarget = 500 * time.Millisecond
+	maxEpochBytes = 64 << 20
+
 	// maxUncommitted is well below the 256 MiB that a backup host keeps in memory, because writes do not wait while an
 	// epoch ends.
 	maxUncommitted = 160 << 20
+
+	// The backup host may have to wait for its device during these writes, so they count as larger ones.
+	partialWeight, holeWeight = 16 << 10, 128 << 10
 )
 
-// epochSize is how many bytes a guest may write before its epoch ends early, between minEpochBytes and maxEpochBytes.
-// It follows the speed of the backup host's disk.
-type epochSize int
+// weight returns what a write adds to the size of its epoch. The first epoch has no limit, and reports its true size.
+func weight(epoch uint64, w wire.DiskWrite) int {
+	const page = 4 << 10
+	switch {
+	case epoch == 1:
+		return len(w.Data)
+	case w.Data == nil: // Freeing blocks takes far less time than writing them.
+		return holeWeight + int(w.Length/64)
+	case (w.Offset|w.Length)%page != 0:
+		return max(len(w.Data), partialWeight)
+	}
+	return len(w.Data)
+}
+
+// epochSize is how much a guest may write before its epoch ends early. It follows the speed of the commits.
+type epochSize struct {
+	bytes, least int
+	target       time.Duration // how long the commit of a full epoch should take, beyond the round trip
+	roundTrip    time.Duration // the shortest commit so far
+}
+
+var (
+	// checkpointEpochs are long, because each of them pauses the guest.
+	checkpointEpochs = epochSize{bytes: 16 << 20, least: 4 << 20, target: 500 * time.Millisecond}
+
+	// diskEpochs are for restart mode. A reply waits for about two of them, whether it depends on their writes or not.
+	diskEpochs = epochSize{bytes: 2 << 20, least: 2 << 20, target: 5 * time.Millisecond}
+)
 
 // adjust records that the commit of so many bytes has taken a certain time.
 func (s *epochSize) adjust(bytes int, took time.Duration) {
+	s.roundTrip = min(cmp.Or(s.roundTrip, took), took)
+	switch target := s.target + min(2*s.roundTrip, maxRoundTrips); {
+	case bytes < s.least:
+	case took > target:
+		s.bytes = max(min(s.bytes, int(float64(bytes)*target.Seconds()/took.Seconds())), s.least)
+	case bytes >= s.bytes && took < target*3/4:
+		s.bytes = min(s.bytes+s.bytes/4, maxEpochBytes)
+	}
+}
+
+// maxRoundTrips keeps a slow first commit from passing as the latency of the link.
+const maxRoundTrips = 100 * time.Millisecond
+
+var errWritesBlocked = fmt.Errorf("%w: its disk writes were blocked for %v; "+
+	"check the link to the backup host, and that host's disk", pacing.ErrTooSlow, maxBlocked)
+
+// Load says how much a guest has written in a session, and for how long its writes have waited.
+type Load struct {
+	Bytes     uint64
+	ForCredit time.Duration // because the backup host's device was behind
+	ForCommit time.Duration // because the link or one of the hosts was behind
+}
+
+// delayTick is how often a waiting write checks the rules that depend on time.
+const delayTick = 50 * time.Millisecond
+
+// delay is the wait of one write. One that need not wait reads no clock and starts no timer.
+type delay struct {
+	q    *queue
+	bulk bool
+
+	began, checked time.Time
+	counter        *time.Duration // the field of Load for the present cause
+	tick, limit    *time.Timer
+}
+
+// continues reports whether the write has to wait. The caller holds q.mu.
+func (d *delay) continues(disk int) bool {
+	q, waited := d.q, time.Duration(0)
+	if d.tick != nil {
+		now := time.Now()
+		*d.counter += now.Sub(d.checked)
+		d.checked, waited = now, now.Sub(d.began)
+	}
+	if d.bulk && waited >= copyPatience {
+		q.hurried = copyBurst
+	}
+
+	yields, share := d.bulk && q.hurried == 0, 1
+	if yields { // Half of the queue stays free for the guest.
+		share = 2
+	}
 	switch {
-	case bytes < minEpochBytes:
-	case took > commitTarget:
-		*s = max(min(*s, epochSize(float64(bytes)*commitTarget.Seconds()/took.Seconds())), minEpochBytes)
-	case bytes >= int(*s) && took < commitTarget/2:
-		*s = min(*s+*s/2, maxEpochBytes)
+	case q.lifted > 0:
+	case q.widened == 0 && (d.bulk || waited < maxCreditWait) && !q.credit.allow(disk, yields):
+		d.begin(&q.load.ForCredit)
+		open := q.batches[len(q.batches)-1]
+		if open.count >= creditWrites || open.count > 0 && time.Since(q.tail.closed) >= creditEpoch {
+			wait.Notify(q.full)
+		}
+		return true
+	case q.isFull(share):
+		d.begin(&q.load.ForCommit)
+		return true
+	}
+	if d.bulk && !yields {
+		q.hurried--
+	}
+	return false
+}
+
+// begin starts or continues the wait. The caller holds q.mu.
+func (d *delay) begin(counter *time.Duration) {
+	q := d.q
+	if d.counter = counter; d.bulk {
+		d.counter = new(time.Duration)
+	}
+	wait.Notify(q.hurry)
+	if d.tick != nil {
+		d.tick.Reset(delayTick)
+		return
+	}
+
+	d.began, d.checked, d.tick = time.Now(), time.Now(), time.AfterFunc(delayTick, q.wake)
+	if !d.bulk {
+		q.waiting++
+		d.limit = time.AfterFunc(maxBlocked, func() { q.abort(errWritesBlocked) })
+	}
+}
+
+func (d *delay) end() {
+	if d.tick != nil {
+		d.tick.Stop()
+	}
+	if d.limit != nil {
+		d.limit.Stop()
+		d.q.update(func() { d.q.waiting-- })
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/pacing"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -31,7 +33,8 @@ func slowLink(t *testing.T, rate int) (to *target, arrived *[]uint64) {
 	return &target{queue: q}, arrived
 }
 
-var megabyte = bytes.Repeat([]byte{1}, 1<<20)
+// megabyte has an odd capacity, so that the queue does not recycle it.
+var megabyte = bytes.Repeat([]byte{1}, 1<<20+1)[: 1<<20 : 1<<20+1]
 
 // A guest that writes continuously stays protected, and its commits stay short, on any link that still works.
 func TestQueueFollowsTheLink(t *testing.T) {
@@ -68,4 +71,131 @@ func TestWidenedQueueKeepsALimit(t *testing.T) {
 			t.Errorf("got %d bytes accepted, want %d", accepted, widening*initialQueued)
 		}
 	})
+}
+
+func TestBlockedWriteEndsTheSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1)
+		began := time.Now()
+		var err error
+		for i := 0; i < 100 && err == nil; i++ {
+			err = to.Write(0, megabyte)
+		}
+		if took := time.Since(began); !errors.Is(err, pacing.ErrTooSlow) || took != maxBlocked {
+			t.Errorf("got %v after %v, want the replica given up after %v", err, took, maxBlocked)
+		}
+	})
+}
+
+// At 8 Mbit/s, each write waits for a second. Those waits do not add up.
+func TestWritesThatOnlyWaitKeepTheSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1e6)
+		began := time.Now()
+		for range 20 {
+			check.Must(t, to.Write(0, megabyte))
+		}
+		got := (&Mirror{queue: to.queue}).Load()
+		if want := (Load{Bytes: 20 << 20, ForCommit: time.Since(began)}); got != want || to.queue.waiting != 0 {
+			t.Errorf("got %+v and %d waiting writes, want %+v and none", got, to.queue.waiting, want)
+		}
+	})
+}
+
+// Every kind of write must end its epoch before the backup host could need seconds for it.
+func TestEpochLimitsEveryKindOfWrite(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		write wire.DiskWrite
+		want  uint64
+	}{
+		{"pages", wire.DiskWrite{Length: 4096, Data: megabyte[:4096]}, 4096},
+		{"sectors", wire.DiskWrite{Length: 512, Data: megabyte[:512]}, 1024},
+		{"misaligned pages", wire.DiskWrite{Offset: 512, Length: 4096, Data: megabyte[:4096]}, 1024},
+		{"small holes", wire.DiskWrite{Length: 4096}, 128},
+		{"large holes", wire.DiskWrite{Length: 32 << 20}, 26},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			to, _ := slowLink(t, 1e9)
+			q := to.queue
+			_, err := q.endEpoch()
+			check.Must(t, err)
+			q.committed(1)
+			for len(q.full) == 0 {
+				check.Must(t, q.put(c.write))
+			}
+			if got := q.open().count; got != c.want {
+				t.Errorf("%s: got an epoch of %d writes, want %d", c.name, got, c.want)
+			}
+		})
+	}
+}
+
+// In restart mode, a reply waits for the epoch in flight and for its own, so bulk writes must not make them long. On a
+// link with latency they must still be large enough to fill it.
+func TestDiskEpochsFollowSpeedAndLatency(t *testing.T) {
+	for _, c := range []struct {
+		rate        float64
+		latency     time.Duration
+		least, most int
+	}{
+		{100e6, 200 * time.Microsecond, 2 << 20, 2 << 20},
+		{2e9, 200 * time.Microsecond, 7 << 20, 11 << 20},
+		{1e9, 20 * time.Millisecond, 12 << 20, 25 << 20},
+	} {
+		s := diskEpochs
+		s.adjust(0, c.latency)
+		for range 50 {
+			s.adjust(s.bytes, c.latency+time.Duration(float64(s.bytes)/c.rate*1e9))
+		}
+		if s.bytes < c.least || s.bytes > c.most {
+			t.Errorf("%g B/s and %v: got epochs of %d KiB, want %d to %d", c.rate, c.latency, s.bytes>>10, c.least>>10, c.most>>10)
+		}
+	}
+}
+
+func TestWritesAreGatheredUntilThereIsAReasonToSend(t *testing.T) {
+	for name, c := range map[string]struct {
+		then func(*queue)
+		want time.Duration
+	}{
+		"nothing":        {func(*queue) {}, gatherTime},
+		"the epoch ends": {func(q *queue) { _, _ = q.endEpoch() }, 0},
+		"a large write":  {func(q *queue) { _ = q.put(wire.DiskWrite{Length: 1 << 20, Data: megabyte}) }, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			q, began, sent := newQueue(t.Context(), func(error) {}), time.Now(), make(chan time.Time, 2)
+			go q.run(func(context.Context, uint64, []wire.DiskWrite) error { sent <- time.Now(); return nil })
+			check.Must(t, q.put(wire.DiskWrite{Length: 512, Data: megabyte[:512]}))
+			synctest.Wait()
+			c.then(q)
+			if got := (<-sent).Sub(began); got != c.want {
+				t.Errorf("%s: got the write sent after %v, want %v", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestCommitIsDueAfterTheExpectedWrite(t *testing.T) {
+	m := &Mirror{queue: newQueue(t.Context(), func(error) {})}
+	m.CommitAfter(2)
+	for _, want := range []int{0, 1} {
+		check.Must(t, m.queue.put(wire.DiskWrite{Length: 512}))
+		if got := len(m.CommitDue()); got != want {
+			t.Errorf("got %d signals after %d writes, want %d", got, m.PendingWrites(), want)
+		}
+	}
+}
+
+// Only a checkpoint needs the writes in flight to complete. In restart mode they would merely evade their limit.
+func TestOnlyCheckpointsLiftTheLimit(t *testing.T) {
+	for mode, want := range map[core.Mode]int{core.Buffer: 1, core.ModeRestart: 0} {
+		m := &Mirror{queue: newQueue(t.Context(), func(error) {})}
+		m.session.Policy.Mode = mode
+		m.LiftLimit()
+		got := m.queue.lifted
+		if m.RestoreLimit(); got != want || m.queue.lifted != 0 {
+			t.Errorf("%s: got %d and then %d, want %d and then 0", mode, got, m.queue.lifted, want)
+		}
+	}
 }

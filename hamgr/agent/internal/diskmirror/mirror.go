@@ -44,7 +44,7 @@ type Session struct {
 	Progress func(done, total uint64) // receives the progress of Sync, in bytes
 }
 
-// Mirror replicates the disks of one session. It also works for a guest without disks. Only Flush, CheckJobs,
+// Mirror replicates the disks of one session. It also works for a guest without disks. Only Flush, CheckJobs, Load,
 // PendingWrites and PendingBytes are safe for concurrent use.
 type Mirror struct {
 	ctx       context.Context // ends with the session
@@ -72,12 +72,25 @@ type Mirror struct {
 	handover   handoverWatch
 }
 
-// LiftLimit lets writes into a full queue until RestoreLimit is called. It must precede a checkpoint, because QEMU
-// pauses a guest only when all of its writes are complete.
-func (m *Mirror) LiftLimit() { m.queue.update(func() { m.queue.lifted++ }) }
+// LiftLimit lets all writes into the queue until RestoreLimit is called. It must precede a checkpoint, because QEMU
+// pauses a guest only when all of its writes are complete. It does nothing in restart mode.
+func (m *Mirror) LiftLimit() { m.lift(1) }
 
-// RestoreLimit makes a guest that writes faster than the link can carry wait again.
-func (m *Mirror) RestoreLimit() { m.queue.update(func() { m.queue.lifted-- }) }
+// RestoreLimit makes a guest that outruns its backup host wait again.
+func (m *Mirror) RestoreLimit() { m.lift(-1) }
+
+func (m *Mirror) lift(by int) {
+	if m.session.Policy.Mode != core.ModeRestart {
+		m.queue.update(func() { m.queue.lifted += by })
+	}
+}
+
+// Load returns the totals of the session.
+func (m *Mirror) Load() Load {
+	m.queue.mu.Lock()
+	defer m.queue.mu.Unlock()
+	return m.queue.load
+}
 
 // Epoch returns the number of the open epoch.
 func (m *Mirror) Epoch() uint64 { return m.queue.open().epoch }
@@ -94,11 +107,18 @@ func (m *Mirror) Written() <-chan struct{} { return m.queue.wrote }
 // CommitDue signals that the open epoch should end now, because it is large or Flush waits for it.
 func (m *Mirror) CommitDue() <-chan struct{} { return m.queue.full }
 
+// CommitAfter makes CommitDue signal when the open epoch reaches a number of writes. 0 turns that off.
+func (m *Mirror) CommitAfter(writes uint64) {
+	m.queue.mu.Lock()
+	defer m.queue.mu.Unlock()
+	m.queue.due = writes
+}
+
 // EndEpoch closes the open epoch, and returns the number of its writes. They include every write that the guest has
 // seen complete, and the state of its TPM. The caller must check CheckConnections before it commits them.
 func (m *Mirror) EndEpoch() (writes uint64, err error) {
 	m.handover.paused = nil // The guest has run since any earlier attempt to move it.
-	if err := m.tpm.send(m.queue.put); err != nil {
+	if err := m.tpm.send(m.queue.putNow); err != nil {
 		return 0, err
 	}
 	writes, err = m.queue.endEpoch()

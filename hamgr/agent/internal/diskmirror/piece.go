@@ -1,6 +1,8 @@
 package diskmirror
 
 import (
+	"slices"
+
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -24,14 +26,14 @@ func (q *queue) track(p *piece) (stop func()) {
 }
 
 // copy reads a piece and queues it like a write of the guest. Writes that arrive during the read are ahead of it in the
-// queue but may be newer, so they are merged into it. Half of the queue stays free for the guest.
+// queue but may be newer, so they are merged into it.
 func (q *queue) copy(p *piece, read func(data []byte, offset uint64) error) error {
 	defer q.track(p)()
 	if err := read(p.data, p.offset); err != nil {
 		return err
 	}
 	for len(p.data) > 0 {
-		if err := q.add(2, p.take); err != nil {
+		if err := q.add(p.disk, true, p.take); err != nil {
 			return err
 		}
 	}
@@ -51,6 +53,9 @@ func (p *piece) take() wire.DiskWrite {
 		}
 	}
 	w := wire.SplitZeroes(wire.DiskWrite{Disk: p.disk, Offset: p.offset, Length: length, Data: p.data})[0]
+	if w.Length < length { // The queue may reuse the whole capacity.
+		w.Data = slices.Clip(w.Data)
+	}
 	p.offset, p.data, p.newer = p.offset+w.Length, p.data[w.Length:], nil
 	return w
 }
@@ -63,7 +68,7 @@ func (q *queue) copyHole(p *piece, from export) (length uint64, err error) {
 	if err != nil || end < p.offset+wire.SumBlock {
 		return 0, err
 	}
-	err = q.add(2, func() wire.DiskWrite {
+	err = q.add(p.disk, true, func() wire.DiskWrite {
 		end = min(end, p.offset+p.hole)
 		for _, w := range p.newer {
 			end = min(end, max(w.Offset, p.offset))

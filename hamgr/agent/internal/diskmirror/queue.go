@@ -1,6 +1,7 @@
 package diskmirror
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"sync"
@@ -17,16 +18,22 @@ type queue struct {
 	abort func(error)     // ends the session
 	wrote chan struct{}   // see Mirror.Written
 	full  chan struct{}   // see Mirror.CommitDue
+	hurry chan struct{}   // ends the gatherTime
 
 	mu      sync.Mutex    // guards the fields below; never held while waiting
-	changed chan struct{} // closed and replaced by broadcast
+	changed chan struct{} // closed by broadcast; nil unless somebody waits for it
 	batches []batch       // never empty; the last one belongs to the open epoch
 	queued  int           // bytes that are in batches or being sent
 	window  window        // writes wait while queued has reached it, unless lifted is positive
 	epochs  epochSize     // the same for the writes of the open epoch
+	due     uint64        // see Mirror.CommitAfter
+	credit  accounts      // the same for the backup host's devices
 	lifted  int           // the number of Mirror.LiftLimit calls that are in force
 	widened int           // the number of widen calls that are in force
-	waits   uint64        // grows whenever a write finds no space
+	waiting int           // the number of the guest's writes that are waiting
+	waits   uint64        // grows whenever a write has to wait
+	load    Load          // see Mirror.Load
+	hurried int           // the copy's writes that may still pass on the guest's terms
 	sending uint64        // the epoch of the writes that are being sent, or 0
 	failed  error         // once set, all writes are refused
 	reading *piece        // the range that copy is reading, or nil
@@ -39,21 +46,26 @@ type batch struct {
 	epoch  uint64
 	writes []wire.DiskWrite
 	count  uint64 // all writes of the epoch, including those that were sent
-	bytes  int    // their total size
+	bytes  int    // their total weight
 }
 
 func newQueue(ctx context.Context, abort func(error)) *queue {
 	return &queue{
-		ctx: ctx, abort: abort, batches: []batch{{epoch: 1}}, window: initialQueued, epochs: initialEpochBytes,
-		changed: make(chan struct{}), wrote: make(chan struct{}, 1), full: make(chan struct{}, 1),
+		ctx: ctx, abort: abort, batches: []batch{{epoch: 1}}, window: initialQueued, epochs: checkpointEpochs,
+		wrote: make(chan struct{}, 1), full: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
 	}
 }
 
 // broadcast wakes all goroutines in await. The caller holds mu.
 func (q *queue) broadcast() {
-	close(q.changed)
-	q.changed = make(chan struct{})
+	if q.changed != nil {
+		close(q.changed)
+		q.changed = nil
+	}
 }
+
+// wake is broadcast for a caller that does not hold mu.
+func (q *queue) wake() { q.update(func() {}) }
 
 // update calls change with mu held, and wakes all goroutines in await.
 func (q *queue) update(change func()) {
@@ -67,12 +79,16 @@ func (q *queue) update(change func()) {
 func (q *queue) await(done func() bool) error {
 	for {
 		q.mu.Lock()
-		ready := done()
-		err, changed := q.failed, q.changed
-		q.mu.Unlock()
-		if err != nil || ready {
-			return err
+		if ready := done(); q.failed != nil || ready {
+			defer q.mu.Unlock()
+			return q.failed
 		}
+		if q.changed == nil {
+			q.changed = make(chan struct{})
+		}
+		changed := q.changed
+		q.mu.Unlock()
+
 		select {
 		case <-changed:
 		case <-q.ctx.Done():
@@ -81,11 +97,14 @@ func (q *queue) await(done func() bool) error {
 	}
 }
 
-// put adds a write to the open epoch. It waits while the queue is full.
+// put adds a write of the guest to the open epoch, and takes over its data. It waits while the backup host is behind,
+// but ends the session before that has taken maxBlocked.
 func (q *queue) put(w wire.DiskWrite) error {
-	err := q.add(1, func() wire.DiskWrite {
+	err := q.add(w.Disk, false, func() wire.DiskWrite {
 		if p := q.reading; p != nil && p.overlaps(w) {
-			p.newer = append(p.newer, w)
+			newer := w
+			newer.Data = bytes.Clone(w.Data)
+			p.newer = append(p.newer, newer)
 		}
 		q.watch.note(w)
 		return w
@@ -96,11 +115,23 @@ func (q *queue) put(w wire.DiskWrite) error {
 	return err
 }
 
-// add waits until the queue fills less than 1/share of its window. It then calls next with mu held, and adds the
-// result.
-func (q *queue) add(share int, next func() wire.DiskWrite) error {
+// putNow is put for the goroutine that commits the epochs, which must not wait for a commit.
+func (q *queue) putNow(w wire.DiskWrite) error {
+	q.update(func() { q.lifted++ })
+	defer q.update(func() { q.lifted-- })
+	return q.put(w)
+}
+
+// add waits until a disk can take a write of the guest, or one of a bulk copy. It then calls next with mu held, and adds
+// the result.
+func (q *queue) add(disk int, bulk bool, next func() wire.DiskWrite) error {
+	d := delay{q: q, bulk: bulk}
+	defer d.end()
 	return q.await(func() bool {
-		if q.failed != nil || q.lifted == 0 && q.isFull(share) {
+		if q.failed != nil {
+			return false
+		}
+		if d.continues(disk) {
 			q.waits++
 			return false
 		}
@@ -108,15 +139,20 @@ func (q *queue) add(share int, next func() wire.DiskWrite) error {
 		w, open := next(), &q.batches[len(q.batches)-1]
 		open.writes = append(open.writes, w)
 		q.tail.add(open.epoch, w)
+		q.credit.of(disk).admitted.Add(w)
 		open.count++
-		open.bytes += len(w.Data)
+		open.bytes += weight(open.epoch, w)
 		q.queued += len(w.Data)
+		q.load.Bytes += uint64(len(w.Data))
 		if len(open.writes) == 1 { // run may wait for it
 			q.broadcast()
 		}
 
 		wait.Notify(q.wrote)
-		if open.bytes >= int(q.epochs) {
+		if q.queued >= gatherBytes {
+			wait.Notify(q.hurry)
+		}
+		if open.bytes >= q.epochs.bytes || open.count == q.due {
 			wait.Notify(q.full)
 		}
 		return true
@@ -141,7 +177,7 @@ func (q *queue) awaitCalm(ctx context.Context) error {
 			return err
 		}
 		q.mu.Lock()
-		if q.waits != seen || q.isFull(1) {
+		if q.waits != seen || q.waiting > 0 || q.isFull(1) {
 			seen, calm = q.waits, 0
 		}
 		q.mu.Unlock()
@@ -156,7 +192,7 @@ func (q *queue) awaitCalm(ctx context.Context) error {
 // epoch does, and QEMU may itself be waiting for a write.
 func (q *queue) awaitsCommit() bool {
 	open := q.batches[len(q.batches)-1]
-	if q.tail.committed+1 < open.epoch && open.bytes >= int(q.epochs) {
+	if q.tail.committed+1 < open.epoch && open.bytes >= q.epochs.bytes {
 		return true
 	}
 	return q.tail.bytes() >= maxUncommitted
@@ -177,8 +213,8 @@ func (q *queue) open() batch {
 	return q.batches[len(q.batches)-1]
 }
 
-// widen makes space for the writes in flight, for which each transaction in QEMU waits. Unlike LiftLimit, it keeps a
-// limit, because the guest goes on writing.
+// widen makes space for the writes in flight, for which each transaction in QEMU waits. They need no credit. Unlike
+// LiftLimit, it keeps a limit, because the guest goes on writing.
 func (q *queue) widen() (undo func()) {
 	q.update(func() { q.widened++ })
 	return func() { q.update(func() { q.widened-- }) }
@@ -203,6 +239,8 @@ func (q *queue) endEpoch() (writes uint64, err error) {
 	q.batches = append(q.batches, batch{epoch: open.epoch + 1})
 	drain(q.full)
 	drain(q.wrote)
+	wait.Notify(q.hurry)
+	q.credit.endEpoch()
 	q.tail.closed = time.Now()
 	q.broadcast()
 	return open.count, q.failed

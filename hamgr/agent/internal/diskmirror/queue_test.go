@@ -88,9 +88,9 @@ func TestFastWriterKeepsItsReplica(t *testing.T) {
 	}
 }
 
-// The link is fast, but the backup host's disk is not. Two consecutive commits must fit into the delay limit.
+// The link is fast, but the backup host's commits are not. Two consecutive commits must fit into the delay limit.
 func TestEpochsFollowTheBackupHostsDisk(t *testing.T) {
-	for rate, want := range map[int]epochSize{20e6: 10 << 20, 1e9: maxEpochBytes} {
+	for rate, want := range map[int]int{20e6: 10 << 20, 1e9: maxEpochBytes} {
 		synctest.Test(t, func(t *testing.T) {
 			to, _ := slowLink(t, 1e9)
 			q := to.queue
@@ -119,8 +119,8 @@ func TestEpochsFollowTheBackupHostsDisk(t *testing.T) {
 			q.mu.Lock()
 			defer q.mu.Unlock()
 
-			if q.epochs > want+want/4 || q.epochs < want-want/4 {
-				t.Errorf("%d B/s: got epochs of %d MiB, want about %d", rate, q.epochs>>20, want>>20)
+			if q.epochs.bytes > want+want/4 || q.epochs.bytes < want-want/4 {
+				t.Errorf("%d B/s: got epochs of %d MiB, want about %d", rate, q.epochs.bytes>>20, want>>20)
 			}
 		})
 	}
@@ -150,7 +150,7 @@ func TestWhichWritesEnterTheQueue(t *testing.T) {
 		{name: "full", change: func(q *queue) { q.queued = initialQueued }},
 		{name: "full, but lifted", change: func(q *queue) { q.queued, q.lifted = initialQueued, 1 }, enters: true},
 		{name: "failed", change: func(q *queue) { q.failed = errClosed }},
-		{name: "an overdue commit", change: func(q *queue) { q.batches = []batch{{epoch: 3, bytes: int(q.epochs)}} }},
+		{name: "an overdue commit", change: func(q *queue) { q.batches = []batch{{epoch: 3, bytes: q.epochs.bytes}} }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			ended, cancel := context.WithCancel(t.Context()) // A write that has to wait fails immediately.

@@ -5,12 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// gatherTime is how long a write may wait for others that are sent with it. It is much shorter than an epoch.
-const gatherTime = 500 * time.Microsecond
+// A write waits for others that are sent with it, until its epoch ends, for gatherTime, or until there are gatherBytes.
+const gatherTime, gatherBytes = time.Millisecond, 256 << 10
 
 // run sends the writes in order, until the session ends or the queue fails.
 func (q *queue) run(send func(ctx context.Context, epoch uint64, w []wire.DiskWrite) error) {
@@ -41,6 +40,9 @@ func (q *queue) sendNext(send func(ctx context.Context, epoch uint64, w []wire.D
 		q.queued -= len(w.Data)
 	}
 	q.window.adjust(before, before-q.queued, time.Since(began))
+	if epoch == 1 { // The tail holds the writes of later epochs.
+		recycle(writes)
+	}
 	q.sending = 0
 	q.broadcast()
 	return nil
@@ -50,13 +52,18 @@ func (q *queue) sendNext(send func(ctx context.Context, epoch uint64, w []wire.D
 func (q *queue) take() (epoch uint64, writes []wire.DiskWrite, err error) {
 	more := false // further writes may be sent together with the first
 	if err := q.await(func() bool {
-		more = len(q.batches) == 1 && q.lifted == 0 && q.queued < q.window.part()
+		drain(q.hurry)
+		more = len(q.batches) == 1 && q.lifted == 0 && q.waiting == 0 && q.queued < gatherBytes
 		return len(q.batches[0].writes) > 0
 	}); err != nil {
 		return 0, nil, err
 	}
 	if more {
-		wait.Precisely(gatherTime)
+		select {
+		case <-q.hurry:
+		case <-time.After(gatherTime):
+		case <-q.ctx.Done():
+		}
 	}
 
 	err = q.await(func() bool {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/buffers"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -59,7 +60,7 @@ func (r *reader) send(offset, length uint64) error {
 	m := r.mirror
 	for end := offset + length; offset < end; offset += nbd.MaxWrite {
 		n := min(end-offset, nbd.MaxWrite)
-		if err := m.queue.copy(&piece{disk: r.disk, offset: offset, data: make([]byte, n)}, r.Read); err != nil {
+		if err := m.queue.copy(&piece{disk: r.disk, offset: offset, data: buffers.Get(int(n))}, r.Read); err != nil {
 			return err
 		}
 		if r.sent != nil {

@@ -39,7 +39,10 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 		return 0, fmt.Errorf("stop the mirror jobs of an earlier session: %w", err)
 	}
 	m.sending.Go(func() { m.queue.run(s.Sender.Disk) })
-	if s.Policy.Mode != core.ModeRestart {
+	s.Sender.FollowGrants(len(s.Volumes), m.queue.grant)
+	if s.Policy.Mode == core.ModeRestart {
+		m.queue.update(func() { m.queue.epochs = diskEpochs })
+	} else {
 		m.cache = newWriteback(len(s.Volumes))
 		go m.cache.run(m.ctx, s.Volumes, startWriteback)
 	}

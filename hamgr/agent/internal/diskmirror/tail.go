@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/buffers"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -17,7 +18,7 @@ type tail struct {
 	closed    time.Time // when the latest epoch ended
 }
 
-// bytes returns the size of the writes.
+// bytes returns the weight of the writes.
 func (t *tail) bytes() (n int) {
 	for _, b := range t.batches {
 		n += b.bytes
@@ -34,7 +35,7 @@ func (t *tail) add(epoch uint64, w wire.DiskWrite) {
 		t.batches = append(t.batches, batch{epoch: epoch})
 	}
 	last := &t.batches[len(t.batches)-1]
-	last.writes, last.bytes = append(last.writes, w), last.bytes+len(w.Data)
+	last.writes, last.bytes = append(last.writes, w), last.bytes+weight(epoch, w)
 }
 
 // committed forgets the writes of an epoch that the backup has acknowledged.
@@ -43,18 +44,28 @@ func (q *queue) committed(epoch uint64) {
 	defer q.mu.Unlock()
 	before := q.tail.bytes()
 	q.tail.committed = epoch
-	q.tail.batches = slices.DeleteFunc(q.tail.batches, func(b batch) bool { return b.epoch <= epoch })
+	for len(q.tail.batches) > 0 && q.tail.batches[0].epoch <= epoch {
+		recycle(q.tail.batches[0].writes)
+		q.tail.batches = slices.Delete(q.tail.batches, 0, 1)
+	}
 	q.epochs.adjust(before-q.tail.bytes(), time.Since(q.tail.closed))
-	if q.batches[len(q.batches)-1].bytes >= int(q.epochs) {
+	if q.batches[len(q.batches)-1].bytes >= q.epochs.bytes {
 		wait.Notify(q.full)
 	}
 	q.broadcast()
 }
 
+// recycle frees the data of writes that nothing refers to any more.
+func recycle(writes []wire.DiskWrite) {
+	for _, w := range writes {
+		buffers.Put(w.Data)
+	}
+}
+
 // flush implements Mirror.Flush.
 func (q *queue) flush(ctx context.Context) error {
 	epoch := q.open().epoch
-	defer context.AfterFunc(ctx, func() { q.update(func() {}) })() // This wakes the call of await below.
+	defer context.AfterFunc(ctx, q.wake)()
 	committed := false
 	err := q.await(func() bool {
 		committed = len(q.tail.batches) == 0 || q.tail.batches[0].epoch > epoch

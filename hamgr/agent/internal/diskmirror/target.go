@@ -1,6 +1,8 @@
 package diskmirror
 
 import (
+	"slices"
+
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -9,7 +11,6 @@ type target struct {
 	queue *queue
 	cache *writeback
 	disk  int
-	limit writeLimit
 
 	cluster, size uint64 // of the image; see image.Disk
 }
@@ -22,7 +23,10 @@ func (t *target) Write(offset uint64, data []byte) error {
 		all = wire.SplitZeroes(all[0])
 	}
 	for _, w := range all {
-		if err := t.limit.put(t.queue, w); err != nil {
+		if len(all) > 1 { // The queue may reuse the whole capacity.
+			w.Data = slices.Clip(w.Data)
+		}
+		if err := t.queue.put(w); err != nil {
 			return err
 		}
 	}
@@ -31,7 +35,7 @@ func (t *target) Write(offset uint64, data []byte) error {
 }
 
 func (t *target) Zero(offset, length uint64) error {
-	return t.limit.put(t.queue, wire.DiskWrite{Disk: t.disk, Offset: offset, Length: length})
+	return t.queue.put(wire.DiskWrite{Disk: t.disk, Offset: offset, Length: length})
 }
 
 // lenientTarget acknowledges the writes that its target refuses, because a mirror job that fails can crash QEMU (see

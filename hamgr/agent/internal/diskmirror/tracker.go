@@ -16,7 +16,7 @@
 //
 // Start with mirror.go.
 //
-//	the guest's writes  target.go, queue*.go, backpressure.go, writelimit.go, tpm.go
+//	the guest's writes  target.go, queue*.go, backpressure.go, credit.go, tpm.go
 //	initial sync        sync.go, resync.go, compare.go, foreignjob.go, reader.go, budget.go
 //	dirty bitmaps       tracker.go, bitmaps.go, trackwrites.go, oldbitmaps.go
 //	shutdowns           exit.go, tail.go, lastwrites.go

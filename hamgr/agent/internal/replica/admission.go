@@ -124,5 +124,9 @@ func (c *receiver) Prepare() error {
 	if k := c.replica.recorder; k != nil {
 		a.InputPorts, a.InputSecret = k.Ports(), k.Secret()
 	}
-	return c.wire.Accept(a)
+	if err := c.wire.Accept(a); err != nil {
+		return err
+	}
+	c.pace()
+	return nil
 }

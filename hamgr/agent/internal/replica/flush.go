@@ -8,14 +8,12 @@ import (
 
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 const (
 	// flushEvery bounds the age of the writes that a replica can lose in a power cut.
 	flushEvery = 30 * time.Second
-	// flushAfter is the amount of data that causes an earlier flush, so that the one in a failover stays short. The
-	// kernel starts to write each commit back immediately, but the device and the journal may keep it in their caches.
-	flushAfter = 32 << 20
 	// checkEvery is how often a replica is checked for write-back errors and deleted files, apart from the check at
 	// each commit.
 	checkEvery = time.Second
@@ -91,13 +89,26 @@ func (r *replica) flushDisks() {
 		case <-r.flushes.requested:
 			r.flushOnce()
 		case <-tick:
-			needed := time.Now().After(due) || r.moving.Load() || r.disks.Unflushed() >= flushAfter
+			needed := time.Now().After(due) || r.moving.Load()
 			if r.disks.Check() == nil && needed && r.flushOnce() {
 				due = time.Now().Add(flushEvery)
 			}
 			r.noteDoubt()
 		}
 	}
+}
+
+// pace limits the replica's backlog while its stream lasts. An older primary takes no grants, and is not slowed down.
+func (c *receiver) pace() {
+	r, grant := c.replica, c.wire.Grant
+	if len(c.hello.Disks) == 0 {
+		return
+	}
+	if !c.hello.Grants {
+		grant = func([]wire.Grant) error { return nil }
+	}
+	run := r.disks.Pace(r.node.Storage.WatchProgress())
+	r.flushers.Go(func() { run(r.stream, grant) })
 }
 
 // flushOnce returns false if there was nothing to flush yet.

@@ -38,13 +38,6 @@ func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
 		wantFlushAfter(flushEvery/2, false)
 		wantFlushAfter(flushEvery/2+checkEvery, true)
 
-		payload := diskPayload(t, []byte(strings.Repeat("x", 1<<16)))
-		for range flushAfter >> 16 {
-			must(t, r.disks.Add(2, payload))
-		}
-		epoch++
-		r.disks.Expect(epoch, flushAfter>>16)
-		wantFlushAfter(checkEvery, true)
 		wantFlushAfter(checkEvery, false)
 		r.moving.Store(true)
 		wantFlushAfter(checkEvery, true)

@@ -6,8 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // crowdedOwner has another domain with the name of every guest.
@@ -55,4 +57,19 @@ func TestCommitIsUnprovenUntilTrialAndMergeAreDone(t *testing.T) {
 	must(t, disks.Commit(1))
 	must(t, disks.Freeze(0)) // This waits for the merge.
 	wantUnproven("after the merge", false)
+}
+
+func TestOnlyAPrimaryThatAsksReceivesGrants(t *testing.T) {
+	c := newCluster(t, true)
+	c.protect() // A grant would take the place of its commit.
+
+	c.hello.Grants = true
+	c.decide(core.GoSolo)
+	c.dial()
+	must(t, c.sendHello())
+	granted := make(chan wire.Grant, 100)
+	c.primary.FollowGrants(1, func(grants []wire.Grant) { granted <- grants[0] })
+	if got := check.Receive(t, granted, "the first grant"); got.Guest.Writes == 0 || got.Bulk.Bytes == 0 {
+		t.Errorf("got %+v, want credit for the first copy", got)
+	}
 }

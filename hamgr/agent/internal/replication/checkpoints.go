@@ -142,6 +142,7 @@ func (c *checkpoints) runEpoch() error {
 	if err := c.awaitEnd(); err != nil {
 		return err
 	}
+	c.disks.AwaitCredit()
 	return c.awaitCapturable()
 }
 
@@ -194,6 +195,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	onStopped := func() error {
 		c.flushed = time.Now()
 		c.noteStall()
+		c.flow.diskBytes = c.disks.PendingBytes()
 		err := stopped()
 		c.checkpoint.DiskWrites = e.DiskWrites
 		c.faults.Stopped(e.DiskWrites > 0)

@@ -43,7 +43,29 @@ type diskWrites struct {
 	moveRequested bool        // a move was requested
 	move          *move       // the last attempt to move; nil if there was none
 	switching     atomic.Bool // the mirror jobs are being stopped to complete a move
+	requests      writePattern
 }
+
+// writePattern predicts the write after which a guest will send its next reply, from the writes before the last one.
+// Their commit then runs while the guest flushes its own disk, and the reply need not wait for it. A wrong guess costs
+// one additional commit for each reply.
+type writePattern struct {
+	expected, written uint64
+}
+
+func (p *writePattern) epochEnded(writes uint64, output bool) {
+	if p.written += writes; output && p.written > 0 {
+		p.expected, p.written = p.written, 0
+	}
+}
+
+// isComplete reports whether the open epoch has the last write that is expected before the next reply.
+func (p *writePattern) isComplete(pending uint64) bool {
+	return p.remaining() > 0 && pending >= p.remaining()
+}
+
+// remaining returns the number of further writes that should end the open epoch, or 0 if there is no such guess.
+func (p *writePattern) remaining() uint64 { return p.expected - min(p.written, p.expected) }
 
 // Copy only starts the watchers, because there is no memory to copy.
 func (w *diskWrites) Copy() error {
@@ -94,11 +116,12 @@ func (w *diskWrites) Run() error {
 		return w.rootCause(w.ctx.Err())
 	}
 
+	w.disks.CommitAfter(w.requests.remaining())
 	sent, err := w.awaitOutput(w.began.Add(confirmInterval), changed, w.disks.Written())
 	if err != nil {
 		return w.rootCause(err)
 	}
-	if !sent && w.disks.PendingWrites() > 0 {
+	if pending := w.disks.PendingWrites(); !sent && pending > 0 && !w.requests.isComplete(pending) {
 		sent, err = w.awaitOutput(w.began.Add(commitInterval), changed, w.disks.CommitDue())
 		if err != nil {
 			return w.rootCause(err)
@@ -146,8 +169,12 @@ func (w *diskWrites) Capture(e *protocol.Epoch, stopped func() error) error {
 	}
 	w.began, w.epoch = time.Now(), e.Number
 	w.checkpoint.Reset(e.Number)
+	if w.disks.PendingWrites() > 0 {
+		w.sender.ExpectEnd()
+	}
 	err := stopped()
 	w.checkpoint.DiskWrites = e.DiskWrites
+	w.requests.epochEnded(e.DiskWrites, !w.sent.IsZero())
 	return w.rootCause(err)
 }
 

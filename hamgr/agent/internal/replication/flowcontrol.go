@@ -67,6 +67,8 @@ type flowControl struct {
 	probing bool      // the slice of this epoch belongs to a probe
 	probed  time.Time // when the guest last ran without a slice, or a probe ended
 
+	diskBytes int // the disk writes that are committed with the last checkpoint, and so take a part of its time
+
 	rate     float64       // bytes of pages per second, before encoding; 0 until measured
 	peak     float64       // the most bytes per second that the link has carried, after encoding
 	previous int           // the size of the last checkpoint that did not follow a slice, before encoding
@@ -170,7 +172,7 @@ func (f *flowControl) carried(bytes uint64, took time.Duration) {
 // committed takes the measurements of an epoch, and sets the slice of the next one.
 func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Duration, held bool) {
 	if bytes >= largeCheckpoint && transfer > 0 {
-		measured := float64(bytes) / transfer.Seconds()
+		measured := float64(bytes+f.diskBytes) / transfer.Seconds()
 		if f.rate == 0 || transfer > throttleAbove {
 			f.rate = measured
 		}

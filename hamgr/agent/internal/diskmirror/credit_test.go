@@ -1,0 +1,147 @@
+package diskmirror
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// grantWrites limits the number of writes to each of two disks.
+func grantWrites(q *queue, guest, bulk uint64) {
+	g := wire.Grant{Guest: wire.Quota{Writes: guest, Bytes: 1 << 40}, Bulk: wire.Quota{Writes: bulk, Bytes: 1 << 40}}
+	q.grant([]wire.Grant{g, g})
+}
+
+func writePage(t *testing.T, q *queue, disk int) (took time.Duration) {
+	t.Helper()
+	began := time.Now()
+	check.Must(t, q.put(wire.DiskWrite{Disk: disk, Length: 4096, Data: megabyte[:4096]}))
+	return time.Since(began)
+}
+
+func copyPage(t *testing.T, q *queue) (took time.Duration) {
+	t.Helper()
+	began := time.Now()
+	check.Must(t, q.add(0, true, func() wire.DiskWrite { return wire.DiskWrite{Length: 4096, Data: megabyte[:4096]} }))
+	return time.Since(began)
+}
+
+func wantWait(t *testing.T, what string, got, want time.Duration) {
+	t.Helper()
+	if got < want || got > want+want/50 { // Each wake-up by the link postpones the next tick.
+		t.Errorf("%s waited for %v, want %v", what, got, want)
+	}
+}
+
+func TestWritesWaitForCredit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1e9)
+		q := to.queue
+		wantWait(t, "a write before any grant", writePage(t, q, 0), 0)
+		grantWrites(q, 2, 0)
+		wantWait(t, "a write within its grant", writePage(t, q, 0), 0)
+		wantWait(t, "a write to another disk", writePage(t, q, 1), 0)
+
+		time.AfterFunc(70*time.Millisecond, func() { grantWrites(q, 3, 0) })
+		wantWait(t, "a write beyond its grant", writePage(t, q, 0), 70*time.Millisecond)
+		wantWait(t, "a write whose grant never comes", writePage(t, q, 0), maxCreditWait)
+		wantWait(t, "the guest in total", (&Mirror{queue: q}).Load().ForCredit, 70*time.Millisecond+maxCreditWait)
+
+		undo := q.widen()
+		wantWait(t, "a write for which QEMU waits", writePage(t, q, 0), 0)
+		undo()
+		began := time.Now()
+		check.Must(t, q.putNow(wire.DiskWrite{Length: 512}))
+		wantWait(t, "the state of a TPM", time.Since(began), 0)
+		wantWait(t, "the next write", writePage(t, q, 0), maxCreditWait)
+	})
+}
+
+func TestGrantLimitsBytesToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1e9)
+		to.queue.grant([]wire.Grant{{Guest: wire.Quota{Writes: 100, Bytes: 1}}})
+		wantWait(t, "a write that is larger than its credit", writePage(t, to.queue, 0), 0)
+		wantWait(t, "the next one", writePage(t, to.queue, 0), maxCreditWait)
+	})
+}
+
+func TestCopyYieldsToTheGuestButIsNotStarved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1e9)
+		q := to.queue
+		grantWrites(q, 2*copyBurst+2, 1)
+		wantWait(t, "the copy within its grant", copyPage(t, q), 0)
+		wantWait(t, "the guest", writePage(t, q, 0), 0)
+		for range 2 {
+			wantWait(t, "the copy beyond its grant", copyPage(t, q), copyPatience)
+			for range copyBurst - 1 {
+				wantWait(t, "the rest of its burst", copyPage(t, q), 0)
+			}
+		}
+
+		time.AfterFunc(time.Minute, func() { grantWrites(q, 100, 0) })
+		wantWait(t, "the copy beyond the guest's grant", copyPage(t, q), time.Minute)
+		if got := (&Mirror{queue: q}).Load().ForCredit; got != 0 {
+			t.Errorf("got %v counted as the guest's wait, want 0", got)
+		}
+	})
+}
+
+// The backup host sees uncommitted writes only at their commit, so it cannot return their credit before.
+func TestWriteWithoutCreditEndsItsEpoch(t *testing.T) {
+	for writes, want := range map[uint64]time.Duration{1: creditEpoch, creditWrites: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			to, _ := slowLink(t, 1e9)
+			q := to.queue
+			_, err := q.endEpoch()
+			check.Must(t, err)
+			q.committed(1)
+			grantWrites(q, writes, 0)
+
+			began := time.Now()
+			go func() {
+				for range writes + 1 {
+					_ = q.put(wire.DiskWrite{Length: 4096, Data: megabyte[:4096]})
+				}
+			}()
+			<-q.full
+			wantWait(t, "the end of the epoch", time.Since(began), want)
+		})
+	}
+}
+
+func TestCheckpointWaitsUntilThePreviousOneIsPaidFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1e9)
+		q := to.queue
+		m := &Mirror{queue: q}
+		await := func() time.Duration {
+			synctest.Wait()
+			began := time.Now()
+			m.AwaitCredit()
+			return time.Since(began)
+		}
+		grantWrites(q, 0, 0)
+		m.LiftLimit()
+		for range 32 {
+			writePage(t, q, 0)
+		}
+		_, err := q.endEpoch()
+		check.Must(t, err)
+		m.RestoreLimit()
+		wantWait(t, "the checkpoint of a guest that has stopped writing", await(), 0)
+
+		go func() {
+			for q.put(wire.DiskWrite{Length: 4096, Data: megabyte[:4096]}) == nil {
+			}
+		}()
+		wantWait(t, "a checkpoint without a new grant", await(), maxRepayment)
+		time.AfterFunc(120*time.Millisecond, func() { grantWrites(q, 32, 0) })
+		wantWait(t, "a checkpoint with a debt", await(), 120*time.Millisecond)
+		wantWait(t, "a checkpoint without one", await(), 0)
+	})
+}

@@ -1,0 +1,326 @@
+package backlog
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+const step = time.Millisecond
+
+// disk is a simulated device. It writes in the order of arrival, as soon as the page cache has the data.
+type disk struct {
+	speed   Load
+	latency time.Duration // of a flush
+	busy    time.Time     // until when it has work
+}
+
+var (
+	hardDisk = disk{speed: Load{250, 150e6}, latency: 10 * time.Millisecond}
+	san      = disk{speed: Load{6400, 1e9}, latency: 15 * time.Millisecond}
+	flash    = disk{speed: Load{200_000, 3e9}, latency: time.Millisecond}
+)
+
+// guest writes at a rate while it has credit.
+type guest struct {
+	rate       float64 // writes per second
+	size       uint64
+	sequential bool
+
+	account  *Account
+	due      float64
+	next     uint64
+	flushed  time.Time // when the running flush ends; zero if there is none
+	written  int
+	flushes  int
+	waited   time.Duration
+	gap, max time.Duration // the present and the longest time without a write
+}
+
+// site is some guests on one disk.
+type site struct {
+	disk
+	device  Device
+	guests  []*guest
+	now     time.Time
+	random  *rand.Rand
+	longest time.Duration // the largest backlog in the last run
+}
+
+func newSite(d disk, guests ...*guest) *site {
+	s := &site{disk: d, guests: guests, now: time.Unix(1, 0), random: rand.New(rand.NewPCG(1, 2))}
+	for _, g := range guests {
+		g.account = s.device.Open()
+	}
+	return s
+}
+
+// run resets the measurements, and simulates a time.
+func (s *site) run(d time.Duration) {
+	s.longest = 0
+	for _, g := range s.guests {
+		g.written, g.flushes, g.waited, g.max = 0, 0, 0, 0
+	}
+	for end := s.now.Add(d); s.now.Before(end); s.now = s.now.Add(step) {
+		if s.busy.Before(s.now) {
+			s.busy = s.now
+		}
+		for _, g := range s.guests {
+			s.advance(g)
+		}
+		s.longest = max(s.longest, s.busy.Sub(s.now))
+	}
+}
+
+func (s *site) advance(g *guest) {
+	if !g.flushed.IsZero() && !s.now.Before(g.flushed) {
+		g.account.EndFlush(s.now)
+		g.flushed = time.Time{}
+	}
+	if g.account.BeginFlush(s.now) {
+		g.flushed, g.flushes = s.busy.Add(s.latency), g.flushes+1
+	}
+
+	g.due = min(g.due+g.rate*step.Seconds(), 1+g.rate*step.Seconds())
+	credit := g.account.Credit(s.now).Guest
+	for ; g.due >= 1 && credit.Extents > 0 && credit.Bytes > 0; g.due-- {
+		work := Load{Bytes: float64(g.size)}
+		if g.next += g.size; !g.sequential {
+			g.next, work.Extents = s.random.Uint64N(1<<20)<<21, 1
+		}
+		g.account.Write(s.now, g.next, g.size)
+		s.busy = s.busy.Add(time.Duration(work.seconds(s.speed) * 1e9))
+		credit, g.written, g.gap = credit.plus(Load{-1, -float64(g.size)}), g.written+1, 0
+	}
+	if g.due >= 1 {
+		g.waited, g.gap = g.waited+step, g.gap+step
+		g.max = max(g.max, g.gap)
+	}
+}
+
+func (s *site) wantShortBacklog(t *testing.T) {
+	t.Helper()
+	if s.longest > 2*Limit {
+		t.Errorf("got a backlog of %v, want at most %v", s.longest, 2*Limit)
+	}
+}
+
+func TestFastGuestIsSlowedToItsDevice(t *testing.T) {
+	for name, c := range map[string]struct {
+		disk  disk
+		guest guest
+		want  float64 // writes per second
+	}{
+		"pages on a hard disk":     {hardDisk, guest{rate: 25_000, size: 4096}, 250},
+		"a stream on a hard disk":  {hardDisk, guest{rate: 1000, size: 1 << 20, sequential: true}, 143},
+		"pages on a SAN":           {san, guest{rate: 25_000, size: 4096}, 6400},
+		"a log of pages on a disk": {hardDisk, guest{rate: 25_000, size: 4096, sequential: true}, 25_000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSite(c.disk, &c.guest)
+			s.run(time.Minute)
+			s.wantShortBacklog(t)
+			if got := float64(c.guest.written) / 60; got < 0.9*c.want || got > 1.1*c.want {
+				t.Errorf("got %.0f writes a second, want about %.0f", got, c.want)
+			}
+			if c.guest.max > 100*time.Millisecond {
+				t.Errorf("the guest stood still for %v", c.guest.max)
+			}
+		})
+	}
+}
+
+func TestDeviceThatKeepsUpCostsNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		disk    disk
+		rate    float64
+		flushes int // at most, in a minute
+	}{
+		"nearly idle": {hardDisk, 1, 2},
+		"hard disk":   {hardDisk, 200, 100},
+		"SAN":         {san, 5000, 110},
+		"flash":       {flash, 50_000, 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := &guest{rate: c.rate, size: 4096}
+			s := newSite(c.disk, g)
+			s.run(time.Minute)
+			if g.waited > 10*time.Millisecond || g.flushes == 0 || g.flushes > c.flushes {
+				t.Errorf("got %v of waiting and %d flushes, want none and 1 to %d", g.waited, g.flushes, c.flushes)
+			}
+		})
+	}
+}
+
+func TestBurstWithinTheLimitIsNotSlowed(t *testing.T) {
+	g := &guest{rate: 6000, size: 4096}
+	s := newSite(san, g)
+	s.run(5 * time.Second)
+	g.rate = 0
+	s.run(time.Minute)
+	if !g.account.Idle() {
+		t.Error("got an account that is still active after a minute without writes")
+	}
+
+	g.rate = 50_000 // The device needs 1.5 s for this burst.
+	if s.run(190 * time.Millisecond); g.waited > 0 {
+		t.Errorf("the burst waited for %v", g.waited)
+	}
+}
+
+func TestOnlyTheHeavyWritersAreSlowed(t *testing.T) {
+	heavy := []*guest{{rate: 25_000, size: 4096}, {rate: 1000, size: 4096}}
+	light := []*guest{{rate: 10, size: 4096}, {rate: 10, size: 4096}, {rate: 1, size: 1 << 20, sequential: true}}
+	s := newSite(hardDisk, append(heavy, light...)...)
+	s.run(2 * time.Minute)
+	s.wantShortBacklog(t)
+	for _, g := range light {
+		if g.waited > 0 {
+			t.Errorf("a guest with %g writes a second waited for %v", g.rate, g.waited)
+		}
+	}
+	if a, b := heavy[0].written, heavy[1].written; 2*a > 3*b || 2*b > 3*a || a+b < 120*200 {
+		t.Errorf("got %d and %d writes from the heavy writers, want them to share the device", a, b)
+	}
+}
+
+func TestGuestBelowItsShareKeepsItsSpeed(t *testing.T) {
+	for _, d := range []disk{hardDisk, san} {
+		modest := &guest{rate: d.speed.Extents / 3, size: 4096}
+		s := newSite(d, &guest{rate: 25_000, size: 4096}, modest)
+		s.run(time.Minute)
+		if want := 60 * modest.rate; float64(modest.written) < 0.95*want {
+			t.Errorf("got %d of %.0f writes beside a heavy writer", modest.written, want)
+		}
+	}
+}
+
+func TestManyHeavyWritersShareOneLimit(t *testing.T) {
+	var guests []*guest
+	for range 20 {
+		guests = append(guests, &guest{rate: 5000, size: 4096})
+	}
+	s := newSite(san, guests...)
+	s.run(30 * time.Second)
+	s.wantShortBacklog(t)
+	for _, g := range guests {
+		if want := 30 * 6400 / 20; g.written < want*2/3 {
+			t.Errorf("got %d writes, want about %d", g.written, want)
+		}
+	}
+}
+
+// What a stream or a discard has proved says nothing about random writes.
+func TestSpeedOfOnePatternDoesNotCountForAnother(t *testing.T) {
+	g := &guest{rate: 25_000, size: 4096, sequential: true}
+	s := newSite(hardDisk, g)
+	s.run(10 * time.Second)
+	for range 100 {
+		for range 1000 {
+			g.account.Punch(s.now)
+		}
+		s.run(20 * time.Millisecond)
+	}
+
+	g.sequential = false
+	s.run(30 * time.Second)
+	s.wantShortBacklog(t)
+}
+
+func TestDeviceThatBecomesSlowIsNoticed(t *testing.T) {
+	g := &guest{rate: 1000, size: 4096}
+	s := newSite(flash, g)
+	g.rate = 100_000
+	s.run(time.Second)
+	g.rate = 1000
+	s.run(5 * time.Second)
+
+	s.speed = hardDisk.speed
+	if s.run(30 * time.Second); s.longest > 15*time.Second {
+		t.Errorf("got a backlog of %v just after the change", s.longest)
+	}
+	s.run(30 * time.Second)
+	s.wantShortBacklog(t)
+
+	s.speed = flash.speed
+	s.run(5 * time.Second)
+	if s.run(5 * time.Second); g.waited > 0 {
+		t.Errorf("the guest still waited for %v after the device had recovered", g.waited)
+	}
+}
+
+func TestStallSaysNothingAboutTheSpeed(t *testing.T) {
+	g := &guest{rate: 5000, size: 4096}
+	s := newSite(san, g)
+	s.run(5 * time.Second)
+	for g.flushed.IsZero() {
+		s.run(step)
+	}
+	before := s.device.proven
+
+	s.now = s.now.Add(time.Minute)
+	if took, ok := g.account.Flushing(s.now); !ok || took < time.Minute || s.device.speed(s.now) != slowest {
+		t.Errorf("got a flush of %v and a speed of %v during a stall that nobody has noticed", took, s.device.speed(s.now))
+	}
+	g.account.Excuse(s.now)
+	g.account.EndFlush(s.now)
+	if _, ok := g.account.Flushing(s.now); ok || s.device.proven != before {
+		t.Errorf("got a speed of %v after the stall, want %v", s.device.proven, before)
+	}
+}
+
+func TestCopyLeavesHalfOfTheBacklogToTheGuests(t *testing.T) {
+	var d Device
+	a, other, now := d.Open(), d.Open(), time.Unix(1, 0)
+	if got := a.Credit(now); got.Guest != slowest.times(2) || got.Bulk != slowest || got.Tight {
+		t.Errorf("got %+v for an idle device", got)
+	}
+	if !a.Write(now, 0, 16<<20) || a.Write(now, 0, 4096) || a.Punch(now) {
+		t.Error("only the first write should be news")
+	}
+	if got := a.Credit(now); got.Guest != slowest || got.Bulk != (Load{}) || !got.Tight {
+		t.Errorf("got %+v with half a backlog", got)
+	}
+
+	a.Close()
+	if got := other.Credit(now); got.Guest != slowest.times(2) || d.accepted != (Load{}) {
+		t.Errorf("got %+v and %+v accepted after the other account was closed", got, d.accepted)
+	}
+}
+
+func TestOverdraftIsRepaidForALimitedTime(t *testing.T) {
+	var d Device
+	a, now := d.Open(), time.Unix(1, 0)
+	a.Write(now, 0, 64<<20)
+	a.Credit(now)
+	a.Write(now, 1<<30, 1<<30)
+	for _, c := range []struct {
+		after time.Duration
+		want  float64
+	}{{0, -50}, {slowDebt, 0}, {time.Minute, 13}} {
+		if got := a.Credit(now.Add(c.after)).Guest.Extents; got != c.want {
+			t.Errorf("got a credit of %v writes after %v, want %v", got, c.after, c.want)
+		}
+	}
+}
+
+func TestPageSetCountsWhatAFlushWrites(t *testing.T) {
+	var s pageSet
+	for _, c := range []struct {
+		name           string
+		offset, length uint64
+		want           Load
+	}{
+		{"a sector", 8192 + 512, 512, Load{1, 4096}},
+		{"the same page", 8192, 512, Load{}},
+		{"the next page", 12288, 4096, Load{0, 4096}},
+		{"the page before", 4096, 4096, Load{0, 4096}},
+		{"one page apart", 20480, 4096, Load{1, 4096}},
+		{"a misaligned range across words", 1<<20 - 512, 1 << 20, Load{1, 1<<20 + 4096}},
+		{"a range around it", 1<<20 - 16384, 2 << 20, Load{0, 1<<20 - 4096}},
+	} {
+		if got := s.add(c.offset, c.length); got != c.want {
+			t.Errorf("%s: got %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}

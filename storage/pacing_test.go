@@ -1,0 +1,206 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
+)
+
+var overlayDisk = wire.Disk{Target: "vda", Size: 40 * mib, Backing: &wire.Image{File: "/shared/base", Format: "raw"}}
+
+// paced is the primary's view of a paced replica.
+type paced struct {
+	latest  atomic.Pointer[wire.Grant]
+	stalled atomic.Bool
+	stop    func()
+}
+
+// pace paces a replica until the test ends, and returns after the first grant.
+func pace(t *testing.T, d *Disks) *paced {
+	p, run := &paced{}, sync.WaitGroup{}
+	ctx, cancel := context.WithCancel(t.Context())
+	start := d.Pace(func(path string) bool { return path == d.Path(0) && p.stalled.Load() })
+	run.Go(func() {
+		start(ctx, func(grants []wire.Grant) error { p.latest.Store(&grants[0]); return nil })
+	})
+	p.stop = func() { cancel(); run.Wait() }
+	t.Cleanup(p.stop)
+	p.await(t, "the first grant", func(wire.Grant) bool { return true })
+	return p
+}
+
+func (p *paced) await(t *testing.T, what string, holds func(wire.Grant) bool) {
+	t.Helper()
+	check.Until(t, what, func() bool { g := p.latest.Load(); return g != nil && holds(*g) })
+}
+
+// scatter commits an epoch that writes to so many pages, none of which are adjacent.
+func (f *faulty) scatter(epoch uint64, pages int) {
+	f.Helper()
+	var writes []wire.DiskWrite
+	for i := range uint64(pages) {
+		writes = append(writes, data(0, i*8192, 'b', 4096))
+	}
+	for part := range slices.Chunk(writes, 100) {
+		check.Must(f.T, f.Add(epoch, payload(f.T, part...)))
+	}
+	f.Expect(epoch, uint64(pages))
+	check.Must(f.T, f.Commit(epoch))
+}
+
+func TestBacklogIsFlushedAndReturnsItsCredit(t *testing.T) {
+	for _, disk := range []wire.Disk{rawDisk, overlayDisk} {
+		f := newFaulty(t, disk, mib)
+		p := pace(t, f.Disks)
+		if got := *p.latest.Load(); got.Guest != (wire.Quota{Writes: 200, Bytes: 32 * mib}) || got.Bulk.Writes != 100 {
+			t.Errorf("got %+v as the first grant, want two seconds of a slow disk", got)
+		}
+
+		f.scatter(2, 1000)
+		p.await(t, "the credit returns", func(g wire.Grant) bool {
+			return g.Guest.Writes >= 1200 && g.Guest.Bytes >= 1000*4096+32*mib
+		})
+		p.stop()
+		if f.pacer != nil || len(devices.known) > 0 {
+			t.Errorf("got a pacer or %d devices after the end", len(devices.known))
+		}
+		f.cutPower()
+		f.wantAll(f.boot()[999*8192:][:4096], 'b')
+	}
+}
+
+func TestCreditEndsWithTheBacklogUnlessTheDeviceIsStalled(t *testing.T) {
+	f := newFaulty(t, overlayDisk, mib)
+	p := pace(t, f.Disks)
+	f.syncing.Lock() // The flush of an overlay waits for this.
+	resume := sync.OnceFunc(f.syncing.Unlock)
+	defer resume()
+
+	f.scatter(2, 1000)
+	p.await(t, "the credit ends", func(g wire.Grant) bool {
+		return g.Guest.Writes > 1000 && g.Guest.Writes < 1030 && g.Bulk.Writes < 1000
+	})
+	p.stalled.Store(true)
+	p.await(t, "the limit is lifted", func(g wire.Grant) bool { return g.Guest.Writes > 1<<40 && g.Bulk.Writes < 1000 })
+	resume()
+	p.await(t, "the limit returns", func(g wire.Grant) bool { return g.Guest.Writes < 1<<40 && g.Bulk.Writes > 1000 })
+}
+
+func TestFailedFlushOfTheBacklogFailsTheCopy(t *testing.T) {
+	f := newFaulty(t, rawDisk, 10*mib)
+	check.Must(t, f.volume.FailIO())
+	f.scatter(2, 10)
+	f.flushBacklog(0)
+	if !errors.Is(f.broken, ErrBroken) {
+		t.Errorf("got %v, want a failed copy", f.broken)
+	}
+	check.Must(t, f.volume.Heal())
+	f.wantState(Failed)
+}
+
+// Only the overlay of a resync is written, so its failure must leave the old copy bootable.
+func TestFailedFlushOfAResyncKeepsTheOldCopy(t *testing.T) {
+	f := newFaulty(t, rawDisk, mib)
+	f.resync(0)
+	check.Must(t, f.volume.Sync())
+	check.Must(t, f.send(1, 0, mib, 'b'))
+	check.Must(t, f.volume.FillPool())
+	f.flushBacklog(0)
+	if !errors.Is(f.broken, ErrBroken) {
+		t.Errorf("got %v, want a failed resync", f.broken)
+	}
+	check.Must(t, f.volume.Heal())
+	f.Close()
+	f.wantAll(f.boot()[:mib], 'a')
+}
+
+func TestGrantLimitsTheWritesThatWaitForTheDevice(t *testing.T) {
+	d := makeDisks(t, t.TempDir())
+	run := d.Pace(nil)
+	defer run(t.Context(), func([]wire.Grant) error { return errors.New("the connection has ended") })
+	p, now := d.pacer, time.Now()
+	for i := range uint64(10_000) { // The device proves to be fast.
+		p.accounts[0].Write(now, i*8192, 4096)
+	}
+	p.accounts[0].BeginFlush(now)
+	p.accounts[0].EndFlush(now.Add(time.Second))
+	wantWrites := func(when string, guest, bulk uint64) {
+		t.Helper()
+		if got, _ := p.grant(0, now, false); got.Guest.Writes != guest || got.Bulk.Writes != bulk {
+			t.Errorf("%s: got %+v, want %d and %d writes", when, got, guest, bulk)
+		}
+	}
+
+	wantWrites("before the first commit", maxInitialWrites, maxInitialWrites/2)
+	d.Expect(1, 0)
+	check.Must(t, d.Commit(1))
+	check.Receive(t, p.changed, "the commit is news")
+	wantWrites("after it", 20_000, 10_000)
+	p.reads.add(maxPrefetches)
+	check.Receive(t, p.changed, "the reads are news")
+	wantWrites("while reads are behind", 0, 0)
+	p.reads.add(-1)
+	check.Receive(t, p.changed, "their progress is news")
+	wantWrites("afterwards", 20_000, 10_000)
+}
+
+func TestReadsOfAWrite(t *testing.T) {
+	raw, overlay := &diskFile{}, &diskFile{overlay: new(layoutOf(mib))}
+	tables := overlay.overlay.entries(4096, 4096)
+	for name, c := range map[string]struct {
+		file           *diskFile
+		offset, length uint64
+		saves          bool
+		want           []extent
+	}{
+		"whole pages":           {raw, 4096, 8192, false, nil},
+		"a sector":              {raw, 512, 512, false, []extent{{512, 512}}},
+		"the start of a page":   {raw, 4096, 512, false, []extent{{4607, 1}}},
+		"a misaligned page":     {raw, 512, 4096, false, []extent{{512, 4096}}},
+		"a misaligned megabyte": {raw, 512, mib, false, []extent{{512, 1}, {mib + 511, 1}}},
+		"a snapshot's blocks":   {raw, 2*Block - 512, 1024, true, []extent{{Block, 2 * Block}}},
+		"a page of an overlay":  {overlay, 4096, 4096, false, tables},
+		"the end of a page":     {raw, 3584, 512, false, []extent{{3584, 1}}},
+		"a page for a snapshot": {raw, 0, 4096, true, []extent{{0, Block}}},
+	} {
+		var got []extent
+		for part := range c.file.readsFor(data(0, c.offset, 'x', int(c.length)), c.saves) {
+			got = append(got, extent{uint64(part.at), uint64(part.length)})
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+// A commit must find the pages of its partial writes in the cache, or it would read them one after another.
+func TestPartialWritesAreReadBeforeTheirCommit(t *testing.T) {
+	f := newFaulty(t, rawDisk, 32*mib)
+	pace(t, f.Disks)
+	check.Must(t, volume.Evict(f.Path(0)))
+	var writes []wire.DiskWrite
+	for i := range uint64(30) {
+		writes = append(writes, data(0, i*mib+512, 'b', 4096))
+	}
+	check.Must(t, f.Add(2, payload(t, writes[:20]...)))
+	check.Must(t, f.Add(2, payload(t, writes[20:]...)))
+	f.Expect(2, uint64(len(writes)))
+	check.Must(t, f.awaitWritable(2))
+
+	for _, w := range writes {
+		if (filePart{f.files[0], int64(w.Offset), 4096}).start() {
+			t.Errorf("the page at %d is not cached", w.Offset)
+		}
+	}
+	if got := f.pacer.reads.pending.Load(); got != 0 {
+		t.Errorf("got %d pending reads, want none", got)
+	}
+}
