@@ -42,6 +42,8 @@ type Stats struct {
 	// Throttled is set while the guest is regularly kept paused, so that its checkpoints stay within what the link and
 	// the backup host's memory allow.
 	Throttled bool `json:"throttled,omitempty"`
+	// Bottleneck is set while the guest is throttled, or its disk writes keep waiting for the backup host.
+	Bottleneck Bottleneck `json:"bottleneck,omitempty"`
 	// SyncThrottle is the share of the guest's CPU time that is withheld so that its initial sync can catch up.
 	SyncThrottle int `json:"sync_throttle_percent,omitempty"`
 

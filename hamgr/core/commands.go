@@ -129,6 +129,7 @@ func init() { // a variable initializer would be an initialization cycle, becaus
 		DisksNewest:       {apply: noteDisks, since: 4},
 		Resized:           {apply: ofGuest(resized), since: 4},
 		Trouble:           {apply: ofGuest(trouble)},
+		Slowed:            {apply: ofGuest(trouble), since: 13},
 		ProbeFailed:       {apply: ofGuest(note)},
 		ProbePassed:       {apply: ofGuest(note)},
 		Reset:             {apply: ofGuest(reset), since: 4},

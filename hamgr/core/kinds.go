@@ -63,6 +63,8 @@ const (
 
 	Trouble Kind = "trouble" // reports a problem in the guest itself; triggers no action
 
+	Slowed Kind = "slowed" // the guest's disk writes keep waiting for its replica; triggers no action
+
 	// The results of the guest's service probe.
 	ProbeFailed Kind = "probe-failed"
 	ProbePassed Kind = "probe-passed"

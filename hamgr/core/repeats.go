@@ -12,7 +12,7 @@ import (
 // repeatableReports are the kinds that need Command.Once.
 var repeatableReports = []Kind{
 	MoveFailed, Degraded, FullyProtected, Released, Trouble, RehearsalPassed, RehearsalFailed, Verified, ReplicaMismatch,
-	BackupFailed,
+	BackupFailed, Slowed,
 }
 
 // repeatWindow is how long an identical report counts as a repetition.

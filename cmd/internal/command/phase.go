@@ -50,10 +50,13 @@ func Marks(s apiv1.Status) map[string]string {
 	return marked
 }
 
-// MarkedPhase returns the phase of a guest that is not down, with its mark.
+// MarkedPhase returns the phase of a guest that is not down, with its mark or its bottleneck.
 func MarkedPhase(p apiv1.ProtectionStatus, m string) string {
 	if m != "" {
 		return PhaseCell(p) + " (" + m + ")"
+	}
+	if p.Stats != nil && p.Stats.Bottleneck != "" {
+		return PhaseCell(p) + " (slowed: " + string(p.Stats.Bottleneck) + ")"
 	}
 	return PhaseCell(p)
 }

@@ -86,6 +86,9 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 	case stats.Function != nil:
 		rows = append(rows, functionRows(*stats)...)
 	default:
+		if stats.Bottleneck != "" && !stats.Throttled { // A throttled guest has a warning with the same text.
+			rows = append(rows, []string{"slowed down", "because " + stats.Bottleneck.Describe(p.Backup)})
+		}
 		rows = append(rows, checkpointRows(*stats)...)
 		rows = append(rows, []string{"clock", describeClock(*stats)})
 		if p.Mode != core.ModeRestart {

@@ -65,6 +65,7 @@ const told = {
   'part-healthy': ['good', (e) => say`A disk or network of ${node(e)} is working again.`],
   'part-removed': ['', (e) => say`${node(e)} no longer uses a faulty disk or network.`],
   trouble: ['warn', (e) => say`${guest(e)} has a problem.`],
+  slowed: ['', (e) => say`The disk writes of ${guest(e)} are waiting for its replica.`],
   'probe-failed': ['warn', (e) => say`The health probe of ${guest(e)} is failing.`],
   'probe-passed': ['good', (e) => say`The health probe of ${guest(e)} is passing again.`],
   'stop-requested': ['', (e) => say`An operator asked ${guest(e)} to stop.`],

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -45,6 +46,7 @@ func (s *Session) Connect(notBefore time.Time) error {
 	}
 
 	hello := wire.Hello{Disks: node.WireDisks(volumes), Boot: l.policy.Mode == core.ModeRestart, AwaitsTrial: true}
+	hello.Grants = true
 	if len(volumes) > 0 {
 		hello.Session, hello.Known = rand.Text(), s.guest.Disks.TrackedSince(l.ctx, volumes)
 	}
@@ -79,6 +81,10 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 	})
 	s.input = &inputCopies{link: l, stats: g.Stats}
 	s.priority = &syncPriority{sender: l.sender, budget: g.Node.SyncBudget}
+	l.workers.Go((&bottleneckWatch{
+		link: l, cluster: g.Cluster, stats: g.Stats, degraded: s.degraded, disks: s.disks,
+		seen: map[apiv1.Bottleneck]time.Time{},
+	}).run)
 	seen, _ := g.Cluster.Policy()
 	base := modeBase{
 		link: l, cluster: g.Cluster, output: g.Output, process: g.QEMU, events: g.Events, stats: g.Stats,

@@ -23,6 +23,7 @@ type degradation struct {
 	// The session's watchers set these.
 	diskPause  cause       // see diskPauses
 	throttled  atomic.Bool // see flowControl
+	bottleneck cause       // why it is throttled; see bottleneckWatch
 	unbootable cause       // see watchBootable
 	outdated   cause       // see definitionWatcher
 
@@ -49,9 +50,7 @@ func (d *degradation) report(p core.Protection, loss string) {
 	now := problems{
 		unreachable: d.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
 		network: d.network(p.Backup), losesInput: loss != "", diskPause: d.diskPause.get(),
-	}
-	if d.throttled.Load() {
-		now.throttled = throttledCause
+		throttled: d.bottleneck.get(),
 	}
 	if p.Phase != core.Protected || p.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
 		return
@@ -88,7 +87,3 @@ func (s problems) resolved(backup string) string {
 	}
 	return "incoming packets are being copied to the backup host again"
 }
-
-// throttledCause is the text for status and the alarm.
-const throttledCause = "it is being throttled because it changes its memory faster than the link to its backup host " +
-	"can carry, or than the hosts can process; check the link and the load on both hosts, or reduce the guest's load"

@@ -1,0 +1,33 @@
+package status
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+func TestStatusNamesTheBottleneck(t *testing.T) {
+	for bottleneck, want := range map[apiv1.Bottleneck]string{
+		apiv1.BottleneckBackupDisk: "because the storage on h2 cannot keep up",
+		apiv1.BottleneckLink:       "because its disk writes fill the link to h2",
+		apiv1.BottleneckDiskWrites: "because it writes to its disks faster",
+		apiv1.BottleneckMemory:     "because it changes its memory faster",
+		"future":                   "because of its future",
+	} {
+		p := apiv1.ProtectionStatus{Stats: &apiv1.Stats{Bottleneck: bottleneck}}
+		p.Domain, p.Backup, p.Phase = "db1", "h2", core.Protected
+		if got := command.MarkedPhase(p, ""); got != "protected (slowed: "+string(bottleneck)+")" {
+			t.Errorf("got the phase %q for %s", got, bottleneck)
+		}
+		for _, p.Stats.Throttled = range []bool{false, true} {
+			var out strings.Builder
+			showDetails(&out, p, apiv1.Status{}, false)
+			if got := strings.Contains(out.String(), want); got == p.Stats.Throttled {
+				t.Errorf("got %q in the details: %t, with throttled = %t", want, got, p.Stats.Throttled)
+			}
+		}
+	}
+}

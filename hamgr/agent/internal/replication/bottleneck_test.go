@@ -1,0 +1,118 @@
+package replication
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// after returns the totals after so many seconds like s.
+func (s loadSample) after(seconds int) loadSample {
+	n := time.Duration(seconds)
+	s.disks = diskmirror.Load{
+		Bytes: s.disks.Bytes * uint64(seconds), ForCredit: s.disks.ForCredit * n, ForCommit: s.disks.ForCommit * n,
+	}
+	s.pageBytes, s.peerBehind = s.pageBytes*uint64(seconds), s.peerBehind*n
+	return s
+}
+
+var (
+	forCredit = diskmirror.Load{Bytes: 1 << 20, ForCredit: 800 * time.Millisecond, ForCommit: 100 * time.Millisecond}
+	forCommit = diskmirror.Load{Bytes: 100 << 20, ForCredit: 100 * time.Millisecond, ForCommit: 800 * time.Millisecond}
+)
+
+func TestBottlenecksAreToldApart(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		second    loadSample
+		throttled bool
+		want      apiv1.Bottleneck
+	}{
+		{"a full link that keeps up", loadSample{disks: diskmirror.Load{Bytes: 100 << 20}, linkFull: true}, false, ""},
+		{"short waits", loadSample{disks: diskmirror.Load{ForCommit: 100 * time.Millisecond}}, false, ""},
+		{"no credit", loadSample{disks: forCredit, pageBytes: 9 << 20}, true, apiv1.BottleneckBackupDisk},
+		{"a full link", loadSample{disks: forCommit, linkFull: true}, false, apiv1.BottleneckLink},
+		{"busy hosts", loadSample{disks: forCommit}, false, apiv1.BottleneckDiskWrites},
+		{
+			"a backup host that does not read", loadSample{disks: forCommit, linkFull: true, peerBehind: time.Second},
+			false, apiv1.BottleneckDiskWrites,
+		},
+		{"pauses for pages", loadSample{disks: forCommit, pageBytes: 200 << 20}, true, apiv1.BottleneckMemory},
+		{"pauses for disk writes", loadSample{disks: forCommit, pageBytes: 20 << 20}, true, apiv1.BottleneckDiskWrites},
+	} {
+		var samples []loadSample
+		for i := range bottleneckSamples + 1 {
+			samples = append(samples, c.second.after(i))
+		}
+		if got := bottleneckOf(samples, c.throttled); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestBottleneckIsShownWhileItLastsAndRecordedOnce(t *testing.T) {
+	f := newFixture(t, core.ModeRestart)
+	b := &bottleneckWatch{
+		link: f.link, cluster: fakeManagers{f.cluster}, stats: NewStats(), degraded: &degradation{},
+		seen: map[apiv1.Bottleneck]time.Time{},
+	}
+	now, busy := time.Now(), 0
+	pass := func(seconds int, waits bool, want apiv1.Bottleneck, events int) {
+		t.Helper()
+		for range seconds {
+			if now = now.Add(time.Second); waits {
+				busy++
+			}
+			b.observe(now, loadSample{disks: forCredit}.after(busy))
+		}
+		wantEvents := slices.Repeat([]core.Kind{core.Slowed}, events)
+		if got := b.stats.Snapshot().Bottleneck; got != want || !slices.Equal(f.cluster.reported, wantEvents) {
+			t.Errorf("got %q and the events %v, want %q and %d", got, f.cluster.reported, want, events)
+		}
+	}
+
+	pass(10, false, "", 0)
+	pass(2, true, "", 0)
+	pass(1, true, apiv1.BottleneckBackupDisk, 1)
+	pass(3600, true, apiv1.BottleneckBackupDisk, 1)
+	pass(60, false, "", 1)
+	pass(5, true, apiv1.BottleneckBackupDisk, 1)
+	pass(700, false, "", 1)
+	pass(5, true, apiv1.BottleneckBackupDisk, 2)
+	if got := b.degraded.bottleneck.get(); got != "" {
+		t.Errorf("got the alarm %q for writes that merely wait", got)
+	}
+
+	b.degraded.throttled.Store(true)
+	pass(1, true, apiv1.BottleneckBackupDisk, 2)
+	pass(10, false, apiv1.BottleneckMemory, 2)
+	if got := b.degraded.bottleneck.get(); !strings.Contains(got, "throttled because the storage on h2") {
+		t.Errorf("got the alarm %q, want its first cause", got)
+	}
+	b.degraded.throttled.Store(false)
+	if pass(1, false, "", 2); b.degraded.bottleneck.get() != "" {
+		t.Error("the alarm has outlasted the throttling")
+	}
+}
+
+func TestWritePatternPredictsTheLastWriteOfARequest(t *testing.T) {
+	var p writePattern
+	for _, step := range []struct {
+		writes    uint64
+		output    bool
+		remaining uint64
+	}{
+		{1, false, 0}, {2, true, 3}, {0, true, 3}, {1, false, 2}, {5, false, 0}, {0, true, 6}, {1, true, 1},
+	} {
+		p.epochEnded(step.writes, step.output)
+		want := step.remaining
+		if p.remaining() != want || p.isComplete(want) != (want > 0) || want > 0 && p.isComplete(want-1) {
+			t.Errorf("after %+v: got %d remaining writes", step, p.remaining())
+		}
+	}
+}
