@@ -157,7 +157,7 @@ func (j *Job) Start(ctx context.Context) {
 		defer unlink()
 		for _, run := range []func(context.Context){
 			j.freezer.Run, j.verifier.Run, j.connections.Run, j.prober.Run, j.clock.Run, j.reach.Run, j.power.Run,
-			j.ports.Run, j.approveMoves, j.noteDiskErrors,
+			j.ports.Run, j.approveMoves, j.noteDiskErrors, j.machine.process.Limits.Run,
 			func(ctx context.Context) { j.network.confirmClosedBypass(ctx, j.Tell) },
 		} {
 			j.observers.Go(func() { run(j.lifetime) })

@@ -163,10 +163,11 @@ func (emptyCheckpoints) CaptureEarly(_ context.Context, stopped, _ func() error,
 
 func TestCheckpointContainsTheUEFIVariables(t *testing.T) {
 	flash := io.NewSectionReader(bytes.NewReader(make([]byte, 2*wire.PageSize)), 0, 2*wire.PageSize)
-	s, c := coloSource{coloSession: emptyCheckpoints{}, variables: &flashTracker{flash: flash}}, wire.NewCheckpoint()
+	drains, c := 0, wire.NewCheckpoint()
+	s := coloSource{coloSession: emptyCheckpoints{}, variables: &flashTracker{flash: flash}, drained: func() { drains++ }}
 	check.Must(t, s.Checkpoint(t.Context(), c, func() error { return nil }, nil))
-	if c.Count() != 2 {
-		t.Errorf("got %d pages, want the two of the variables", c.Count())
+	if c.Count() != 2 || drains != 1 {
+		t.Errorf("got %d pages and %d drains, want the two of the variables, and one drain", c.Count(), drains)
 	}
 }
 

@@ -41,7 +41,8 @@ func sourceClosed(err error) bool { return errors.Is(err, colo.ErrTruncated) }
 func recoverSource(ctx context.Context, monitor *qmp.Client) error { return colo.Recover(ctx, monitor) }
 
 // armSource copies the guest's memory, and returns with the guest paused. After an error, the guest runs.
-func armSource(monitor *qmp.Client, bandwidth uint64, to *memoryCopy, pause *lastPass) (source, error) {
+// The source calls drained after each checkpoint.
+func armSource(monitor *qmp.Client, bandwidth uint64, to *memoryCopy, pause *lastPass, drained func()) (source, error) {
 	options := colo.Options{MaxBandwidth: bandwidth, OnStopping: pause.holdInput}
 	options.OnRunning = func(throttle int) {
 		pause.running()
@@ -51,7 +52,7 @@ func armSource(monitor *qmp.Client, bandwidth uint64, to *memoryCopy, pause *las
 	if err != nil {
 		return nil, err
 	}
-	return coloSource{s, &to.variables, pause.limit}, nil
+	return coloSource{s, &to.variables, pause.limit, drained}, nil
 }
 
 // coloSession is the part of colo.Session that coloSource uses.
@@ -68,6 +69,7 @@ type coloSource struct {
 	coloSession
 	variables *flashTracker
 	limit     *delayLimit
+	drained   func()
 }
 
 func (s coloSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped, saved func() error) error {
@@ -86,6 +88,7 @@ func (s coloSource) Checkpoint(ctx context.Context, c *wire.Checkpoint, stopped,
 		return err
 	}
 	c.SetDeviceState(state)
+	s.drained()
 	return nil
 }
 

@@ -52,7 +52,7 @@ func (c *checkpoints) copyMemory() (err error) {
 		to.onNearEnd = pause.holdInput
 	}
 
-	c.source, err = armSource(c.node.Libvirt.Monitor(c.policy.Domain), bandwidth, to, pause)
+	c.source, err = armSource(c.node.Libvirt.Monitor(c.policy.Domain), bandwidth, to, pause, c.process.Limits.Checkpointed)
 	pacer.onThrottle(0) // QEMU has lifted the throttle.
 	if err != nil {
 		c.process.stuck = true // libvirt may have been down when QEMU was to leave the session.

@@ -4,11 +4,15 @@ import (
 	"log/slog"
 
 	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/agent/internal/iolimits"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // QEMU remembers the guest's process between sessions, and whether the last session could be ended in it.
 type QEMU struct {
+	// Limits learns of each checkpoint. The caller of NewQEMU runs it.
+	Limits *iolimits.Watch
+
 	libvirt *virt.Host
 	domain  string
 	log     *slog.Logger
@@ -18,7 +22,7 @@ type QEMU struct {
 
 // NewQEMU returns the QEMU of a guest. adopted means that an earlier process may have left it in a session.
 func NewQEMU(libvirt *virt.Host, guest string, log *slog.Logger, adopted bool) *QEMU {
-	return &QEMU{libvirt: libvirt, domain: guest, log: log, stuck: adopted}
+	return &QEMU{Limits: iolimits.NewWatch(libvirt, guest, log), libvirt: libvirt, domain: guest, log: log, stuck: adopted}
 }
 
 // Process returns the process of the latest session, or nil.
