@@ -35,6 +35,8 @@ func changes(was, is guestxml.Tree) (list []change) {
 		case slices.Contains(ignoredElements, tag), sameElements(was.SelectElements(tag), is.SelectElements(tag)):
 		case hostSettings[tag] != nil:
 			list = append(list, hostSettingChanges(tag, was.SelectElement(tag), is.SelectElement(tag))...)
+		case tag == "throttlegroups":
+			list = append(list, throttleGroupChanges(was.SelectElement(tag), is.SelectElement(tag))...)
 		default:
 			list = append(list, change{what: tag, apply: lifecycleSetter(is.SelectElement(tag).NotNil())})
 		}
@@ -110,6 +112,22 @@ func deviceChanges(what string, was, is *etree.Element) (list []change) {
 	}
 	if guestVisiblePart(was) != guestVisiblePart(is) {
 		list = append(list, change{what: "disk " + target})
+	}
+	return list
+}
+
+// throttleGroupChanges compares two versions of <throttlegroups>. Either may be nil. A deleted group is ignored, because
+// no disk uses it.
+func throttleGroupChanges(was, is *etree.Element) (list []change) {
+	for _, group := range is.NotNil().ChildElements() {
+		unchanged := func(before *etree.Element) bool { return guestxml.Text(before) == guestxml.Text(group) }
+		if slices.ContainsFunc(was.NotNil().ChildElements(), unchanged) {
+			continue
+		}
+		name := group.SelectElement("group_name").NotNil().Text()
+		list = append(list, change{what: "the throttle group " + name, apply: func(d *libvirt.Domain) error {
+			return d.SetThrottleGroup(name, ioTuneParameters(group), live)
+		}})
 	}
 	return list
 }

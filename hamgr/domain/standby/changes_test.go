@@ -7,7 +7,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 )
 
-const beforeChanges = `<domain><name>g1</name><title>web</title><cputune><shares>1024</shares></cputune><clock adjustment='0'/><devices>
+const beforeChanges = `<domain><name>g1</name><title>web</title><cputune><shares>1024</shares></cputune><clock adjustment='0'/>
+<throttlegroups><throttlegroup><read_iops_sec>70</read_iops_sec><group_name>slow</group_name></throttlegroup>
+<throttlegroup><read_iops_sec>700</read_iops_sec><group_name>fast</group_name></throttlegroup></throttlegroups><devices>
 <disk type='file' device='disk'><driver name='qemu' type='qcow2'/><source file='/images/g1.qcow2'/><target dev='vda' bus='virtio'/><iotune><total_iops_sec>100</total_iops_sec></iotune></disk>
 <disk type='file' device='cdrom'><source file='/images/install.iso'/><target dev='hda' bus='ide'/><readonly/></disk>
 <interface type='bridge'><source bridge='br0'/></interface><interface><source bridge='br1'/></interface>
@@ -27,6 +29,8 @@ func TestChanges(t *testing.T) {
 		"another password":            {"before", "after", "its graphics 1", ""},
 		"another limit":               {"<total_iops_sec>100<", "<total_iops_sec>5000<", "the limits of disk vda", ""},
 		"no limit":                    {"<iotune><total_iops_sec>100</total_iops_sec></iotune>", "", "the limits of disk vda", ""},
+		"another limit of a group":    {">70<", ">80<", "the throttle group slow", ""},
+		"another group":               {">slow<", ">new<", "the throttle group new", ""},
 		"two more bridges":            {"br0'/></interface><interface><source bridge='br1", "br7'/></interface><interface><source bridge='br8", "its interface 1, its interface 2", ""},
 		"the guest has set its clock": {"adjustment='0'", "adjustment='3'", "", ""},
 		"the shares are gone":         {"<shares>1024</shares>", "", "", "cputune shares"},

@@ -9,12 +9,14 @@ import (
 	"libvirt.org/go/libvirt"
 )
 
-// ioTuneParameters converts an <iotune> element, which may be nil. The basic limits are always set, because only an
-// explicit zero removes a limit.
+// ioTuneParameters converts an <iotune> or a <throttlegroup>, which may be nil. All limits are always set, because only
+// an explicit zero removes one.
 func ioTuneParameters(limits *etree.Element) *libvirt.DomainBlockIoTuneParameters {
 	p := &libvirt.DomainBlockIoTuneParameters{
 		TotalBytesSecSet: true, ReadBytesSecSet: true, WriteBytesSecSet: true,
-		TotalIopsSecSet: true, ReadIopsSecSet: true, WriteIopsSecSet: true,
+		TotalIopsSecSet: true, ReadIopsSecSet: true, WriteIopsSecSet: true, SizeIopsSecSet: true,
+		// libvirt takes the limits for reads and writes to be zero if only the total one is set.
+		TotalBytesSecMaxSet: true, TotalBytesSecMaxLengthSet: true, TotalIopsSecMaxSet: true, TotalIopsSecMaxLengthSet: true,
 	}
 	for _, e := range limits.NotNil().ChildElements() {
 		setField(p, e.Tag, e.Text())

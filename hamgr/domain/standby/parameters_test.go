@@ -13,3 +13,11 @@ func TestParametersOfDiskLimits(t *testing.T) {
 		t.Errorf("got the limits %+v, want 90 reads per second in the group slow", p)
 	}
 }
+
+func TestRemovedDiskLimitsIncludeTheirBursts(t *testing.T) {
+	p := ioTuneParameters(nil)
+	if !p.TotalBytesSecMaxSet || !p.TotalIopsSecMaxSet || !p.TotalBytesSecMaxLengthSet || !p.TotalIopsSecMaxLengthSet ||
+		!p.SizeIopsSecSet || p.GroupNameSet {
+		t.Errorf("got the limits %+v, want zeroes for all bursts and the size, and no group", p)
+	}
+}
