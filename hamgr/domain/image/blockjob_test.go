@@ -256,6 +256,7 @@ func TestZeroesOfACopyAreNoBackingImage(t *testing.T) {
 		"one image":      {covered, plain},
 		"a chain":        {imageInfo{File: options, Backing: &covered}, imageInfo{File: "/a", Backing: &plain}},
 		"a plain name":   {imageInfo{File: "/a", Backing: covered.Backing}, plain},
+		"below filters":  {imageInfo{Format: "throttle", Backing: &imageInfo{Format: "copy-on-read", Backing: &covered}}, plain},
 		"without zeroes": {imageInfo{File: options, Backing: &plain}, imageInfo{File: options, Backing: &plain}},
 	} {
 		monitor := qmptest.NewMonitor(func(string, json.RawMessage, []*os.File) (any, error) {

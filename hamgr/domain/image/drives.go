@@ -37,6 +37,14 @@ type imageInfo struct {
 	BackingFormat string     `json:"backing-filename-format"`
 }
 
+// skipFilters describes the chain without the filters that libvirt puts on top for <throttlefilters> and copy_on_read.
+// QEMU reports each of them as an image, with the filtered node as its backing image.
+func (i *imageInfo) skipFilters() {
+	for i.Backing != nil && (i.Format == "throttle" || i.Format == "copy-on-read") {
+		*i = *i.Backing
+	}
+}
+
 // hideZeroes describes the chain as it is without the zeroes that package blockjob puts below it during a copy, and
 // reports whether it had any. They would make a plain image look like an overlay. QEMU also replaces the name of each
 // image above them with its options.
@@ -69,6 +77,7 @@ func queryDrives(ctx context.Context, h guestHost, name string) (map[string]*dri
 	drives := map[string]*driveInfo{}
 	for _, d := range reply {
 		if d.Inserted != nil {
+			d.Inserted.Image.skipFilters()
 			d.Inserted.Image.hideZeroes()
 			drives[deviceAlias(d.Device)] = d.Inserted
 		}
