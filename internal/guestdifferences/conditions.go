@@ -2,6 +2,8 @@ package guestdifferences
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/beevik/etree"
 )
@@ -43,6 +45,21 @@ func hasSwappableMemory(g Guest) bool {
 
 func allocatesOnDemand(g Guest) bool {
 	return hasSwappableMemory(g) && !has("memoryBacking/allocation[@mode='immediate']")(g)
+}
+
+var (
+	hasThrottleFilter = has("devices/disk/throttlefilters/throttlefilter")
+	hasDeviceLimit    = has("blkiotune/device/read_bytes_sec", "blkiotune/device/write_bytes_sec",
+		"blkiotune/device/read_iops_sec", "blkiotune/device/write_iops_sec")
+)
+
+// hasCPUQuota reports whether any of QEMU's threads has a quota. A negative one means no limit.
+func hasCPUQuota(g Guest) bool {
+	const unlimited = 1<<44 - 1 // what virsh schedinfo shows for a thread without a quota
+	return slices.ContainsFunc(g.Domain.FindElements("cputune/*"), func(e *etree.Element) bool {
+		quota, _ := strconv.ParseInt(e.Text(), 10, 64) // libvirt has written the number.
+		return strings.HasSuffix(e.Tag, "quota") && quota > 0 && quota < unlimited
+	})
 }
 
 func usesKVM(g Guest) bool { return g.Domain.SelectAttrValue("type", "") == "kvm" }

@@ -57,6 +57,25 @@ func TestDifferencesOfAGuest(t *testing.T) {
 	}
 }
 
+func TestDifferencesOfAGuestsLimits(t *testing.T) {
+	inDevice := func(tag, limit string) string { return "<devices><" + tag + ">" + limit + "</" + tag + "></devices>" }
+	for limit, want := range map[string]string{
+		inDevice("disk", "<iotune/>"):                                              "iotune",
+		inDevice("disk", "<throttlefilters><throttlefilter/></throttlefilters>"):   "iotune diskwaits filters",
+		inDevice("interface", "<bandwidth><inbound average='100'/></bandwidth>"):   "bandwidth taps",
+		inDevice("interface", "<bandwidth><inbound floor='100'/></bandwidth>"):     "taps",
+		"<blkiotune><device><read_iops_sec>9</read_iops_sec></device></blkiotune>": "diskwaits blkiotune",
+		"<blkiotune><device><weight>100</weight></device></blkiotune>":             "",
+		"<cputune><emulator_quota>5000</emulator_quota></cputune>":                 "quota",
+		"<cputune><quota>17592186044415</quota></cputune>":                         "",
+		"<cputune><period>5000</period><quota>-1</quota></cputune>":                "",
+	} {
+		if got := specificCodes(t, "<domain>"+hugePages+limit+"</domain>", Guest{SteadyClock: true}); got != want {
+			t.Errorf("%s: got %q, want %q", limit, got, want)
+		}
+	}
+}
+
 func TestSteadyClockIsNoDifference(t *testing.T) {
 	if got := specificCodes(t, "<domain>"+hugePages+"</domain>", Guest{SteadyClock: true}); got != "" {
 		t.Errorf("got %q, want neither clock nor timers", got)

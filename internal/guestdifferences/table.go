@@ -27,6 +27,36 @@ var Table = []Difference{
 		Effect:  "other hosts run their libvirt hooks for replicas and test starts, and not again when a replica takes over",
 		Advice:  `a hook can recognize these copies by state="waiting" in the XML on its standard input`,
 	}, {
+		Code: "iotune", Modes: checkpointed, Guests: "with an I/O limit on a disk", Warning: true,
+		applies: func(g Guest) bool { return has("devices/disk/iotune")(g) || hasThrottleFilter(g) },
+		Effect:  "each checkpoint can let a disk's waiting requests through, so a busy disk exceeds its I/O limit many times over",
+		Advice:  "restart mode keeps the limit",
+	}, {
+		Code: "diskwaits", Modes: checkpointed, Guests: "with throttle filters, or a blkiotune limit", Warning: true,
+		applies: func(g Guest) bool { return hasThrottleFilter(g) || hasDeviceLimit(g) },
+		Effect: "a checkpoint can pause the guest until its throttled disk requests are complete, and a pause of " +
+			"several seconds causes a failover or costs the replica",
+		Advice: "limit the disks with <iotune> instead, or use restart mode",
+	}, {
+		Code: "blkiotune", Modes: allModes, Guests: "with a blkiotune limit", applies: hasDeviceLimit,
+		Effect: "the limit names a device of this host, so it covers neither the replica, nor disks that are on " +
+			"another device after a move or a failover",
+		Advice: "limit the disks with <iotune> instead",
+	}, {
+		Code: "filters", Modes: allModes, Guests: "with throttle filters", applies: hasThrottleFilter,
+		Effect: "syncs and verifications read through the filters, so they share the guest's limit for reads",
+		Advice: "limit the disks with <iotune> instead",
+	}, {
+		Code: "quota", Modes: checkpointed, Guests: "with a CPU quota", applies: hasCPUQuota, Warning: true,
+		Effect: "checkpoints wait whenever a CPU quota is used up, which delays the guest's replies, and can cost the replica",
+		Advice: "use <shares> instead, or at least no emulator_quota or global_quota, which also count the checkpoints",
+	}, {
+		Code: "bandwidth", Modes: checkpointed, Guests: "with an inbound bandwidth limit",
+		applies: has("devices/interface/bandwidth/inbound[@average]"),
+		Effect: "packets that arrive during a checkpoint bypass the bandwidth limit, and those that the limit delays " +
+			"also delay the guest's replies",
+		Advice: "limit the traffic on the switch, or use restart mode",
+	}, {
 		Code: "latency", Modes: []string{"buffer", "restart"},
 		Effect: "outgoing packets wait for replication, which adds latency and reduces throughput",
 	}, {
