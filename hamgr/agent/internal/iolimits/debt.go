@@ -43,7 +43,7 @@ func newDebt(g group, used usage, now time.Time) *debt {
 			capacity := max(average/10, burst*float64(max(r.burstSeconds, 1)))
 			d.buckets = append(d.buckets, bucket{limit: r.name, leak: average, capacity: capacity})
 		}
-		if r.burst > 0 && r.burstSeconds > 1 {
+		if r.burstSeconds > 1 {
 			d.buckets = append(d.buckets, bucket{limit: r.name, leak: burst, capacity: burst / 10})
 		}
 	}

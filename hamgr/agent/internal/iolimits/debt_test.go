@@ -74,3 +74,12 @@ func TestFilterIsDueASecondAfterItsLastReset(t *testing.T) {
 		t.Errorf("due is %v and then %v, want false and true", early, d.due())
 	}
 }
+
+func TestDebtOutlastsAPause(t *testing.T) {
+	start := time.Unix(0, 0)
+	d := newDebt(group{DomainDiskIOTune: ioTune{WriteIopsSec: 100}}, usage{}, start)
+	d.update(writes(1000), start.Add(time.Second), true)
+	if load := d.update(writes(1000), start.Add(2*time.Second), false); load != 0 || !d.due() {
+		t.Errorf("got a load of %v, and due is %v; want 0 and true", load, d.due())
+	}
+}

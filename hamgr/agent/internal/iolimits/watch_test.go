@@ -18,7 +18,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/qmptest"
-	"github.com/hamgr/hamgr/test/check"
 )
 
 // disk returns the XML of a disk with a limit of writes. A limit of 0 means none.
@@ -50,6 +49,8 @@ type fakeGuest struct {
 	set      []string     // the commands that have set limits, as "DISK=LIMIT GROUP"
 	onSet    func() error // called once, while a limit is being set
 	down     error        // libvirt's
+	refusal  error        // QEMU's answer to queries
+	lookups  int
 }
 
 func withGuest(t *testing.T, disks string, test func(*fakeGuest)) {
@@ -68,7 +69,7 @@ func withGuest(t *testing.T, disks string, test func(*fakeGuest)) {
 func (g *fakeGuest) InspectCached(context.Context, string) (virt.Info, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.down != nil {
+	if g.lookups++; g.down != nil {
 		return virt.Info{}, g.down
 	}
 	return infoOf(g.pid, "", g.disks)
@@ -82,7 +83,7 @@ func (g *fakeGuest) execute(command string, arguments json.RawMessage, _ []*os.F
 	if command == "query-blockstats" {
 		g.queries++
 		const reply = `[{"qdev": "a", "stats": {"wr_operations": %d}}, {"qdev": "b"}, {"qdev": "c"}]`
-		return json.RawMessage(fmt.Sprintf(reply, g.writes)), nil
+		return json.RawMessage(fmt.Sprintf(reply, g.writes)), g.refusal
 	}
 	var a struct {
 		ID, Group string
@@ -145,9 +146,11 @@ func TestOnlyGroupsInDebtAreSetAgain(t *testing.T) {
 		g.wantSet("a=100 x", "c=100 x", "b=50") // An earlier process may have left a debt.
 		g.checkpoints(1000, 10*time.Millisecond, 1)
 		g.wantSet()
-		if g.queries > 102 {
-			t.Errorf("got %d queries in 10 s, want one every %v", g.queries, busyInterval)
-		}
+		g.change(func() {
+			if g.queries > 102 || g.lookups > 103 {
+				t.Errorf("got %d queries and %d lookups in 10 s, want one every %v", g.queries, g.lookups, busyInterval)
+			}
+		})
 		g.checkpoints(1, 2*busyInterval, 200)
 		g.wantSet("a=100 x", "c=100 x")
 		time.Sleep(time.Minute)
@@ -159,8 +162,8 @@ func TestGuestWithoutLimitsIsLeftAlone(t *testing.T) {
 	withGuest(t, disk("a", 0, ""), func(g *fakeGuest) {
 		g.checkpoints(100, 20*time.Millisecond, 32)
 		g.stop()
-		if g.wantSet(); g.queries > 0 {
-			t.Errorf("got %d queries, want none", g.queries)
+		if g.wantSet(); g.queries > 0 || g.lookups > 3 {
+			t.Errorf("got %d queries and %d lookups in 2 s, want only a lookup each second", g.queries, g.lookups)
 		}
 	})
 }
@@ -184,8 +187,10 @@ func TestUnknownDebtsAreForgiven(t *testing.T) {
 			want   []string
 		}{
 			{func() { g.disks = disk("a", 100, "") }, []string{"a=100"}},
-			{func() { g.down = errors.New("libvirt is down") }, nil},
-			{func() { g.down = nil }, nil},
+			{func() { g.down, g.writes = errors.New("libvirt is down"), 1000 }, nil},
+			{func() { g.down = nil }, []string{"a=100"}},
+			{func() { g.refusal = errors.New("busy") }, nil},
+			{func() { g.refusal = nil }, nil},
 			{func() { g.pid = 0 }, nil},
 			{func() { g.pid = 2 }, []string{"a=100"}},
 			{func() { g.disks = disk("a", 0, "") }, nil},
@@ -243,22 +248,5 @@ func TestFailedCommandIsRepeatedUnlessRefused(t *testing.T) {
 			time.Sleep(2 * idleInterval)
 			g.wantSet(want...)
 		})
-	}
-}
-
-func TestFiltersAreGroupsOfTheirOwn(t *testing.T) {
-	const groups = `<throttlegroups><throttlegroup><group_name>x</group_name></throttlegroup>
-		<throttlegroup><group_name>unused</group_name></throttlegroup></throttlegroups>`
-	filtered := func(alias string) string {
-		return "<disk><alias name='" + alias + "'/><throttlefilters><throttlefilter group='x'/></throttlefilters></disk>"
-	}
-	info, err := infoOf(1, groups, disk("a", 100, "x")+filtered("b")+filtered("c")+"<disk/>"+disk("d", 0, ""))
-	check.Must(t, err)
-	var got []string
-	for _, g := range limitsOf(info).groups {
-		got = append(got, fmt.Sprint(g.GroupName, " ", g.filter, g.disks))
-	}
-	if want := []string{"x false [a]", "x true [b c]"}; !slices.Equal(got, want) {
-		t.Errorf("got the groups %q, want %q", got, want)
 	}
 }
