@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync"
 	"syscall"
 
 	"github.com/hamgr/hamgr/internal/sparse"
@@ -38,14 +39,25 @@ const statusPiece = 1<<32 - 1<<20
 // SearchAhead is a distance for NextData, in bytes. It takes few enough requests to count as one step of a timeout.
 const SearchAhead = 256 << 30
 
-// Client reads a disk that QEMU exports, and which parts of it a dirty bitmap has. For one goroutine.
+// Client reads a disk that QEMU exports, and which parts of it a dirty bitmap has. Once it is open, it is safe for
+// concurrent use, and the server works on the requests in parallel.
 type Client struct {
-	conn   net.Conn
-	in     *bufio.Reader
-	size   uint64
-	cookie uint64 // of the last request
+	conn net.Conn
+	size uint64
 
 	contexts map[uint32]string // the names of the negotiated metadata contexts, by ID
+
+	in *bufio.Reader
+
+	sending   sync.Mutex // held while a request is written
+	sendError error      // guarded by sending
+
+	mu       sync.Mutex // guards what follows
+	cookie   uint64     // of the last request
+	pending  map[uint64]*call
+	reading  bool      // a caller reads from in
+	progress sync.Cond // signalled when it has finished
+	broken   error     // the first error of in
 }
 
 // Size is the disk's, bytes.
@@ -134,50 +146,6 @@ func (c *Client) option(number uint32, data []byte) error {
 			c.contexts[be.Uint32(data)] = string(data[4:])
 		case kind == replyInfo && len(data) >= 10 && be.Uint16(data) == infoExport:
 			c.size = be.Uint64(data[2:])
-		}
-	}
-}
-
-// ask sends a request and gives each chunk of its answer to take.
-func (c *Client) ask(r request, take func(kind uint16, data []byte) error) error {
-	if err := c.send(r, nil); err != nil {
-		return err
-	}
-	return c.receive(take)
-}
-
-// send sends a request, followed by its data.
-func (c *Client) send(r request, data []byte) error {
-	c.cookie++
-	b := be.AppendUint16(be.AppendUint16(be.AppendUint32(nil, requestMagic), r.flags), r.command)
-	b = be.AppendUint64(be.AppendUint64(b, c.cookie), r.offset)
-	_, err := c.conn.Write(append(be.AppendUint32(b, uint32(r.length)), data...))
-	return err
-}
-
-// receive gives each chunk of the answer to the last request to take.
-func (c *Client) receive(take func(kind uint16, data []byte) error) error {
-	for {
-		var h [20]byte
-		if _, err := io.ReadFull(c.in, h[:]); err != nil {
-			return err
-		}
-		flags, kind, n := be.Uint16(h[4:]), be.Uint16(h[6:]), be.Uint32(h[16:])
-		if be.Uint32(h[:]) != chunkMagic || be.Uint64(h[8:]) != c.cookie || n > maxChunk {
-			return fmt.Errorf("invalid chunk header %x", h)
-		}
-		data := make([]byte, n)
-		if _, err := io.ReadFull(c.in, data); err != nil {
-			return err
-		}
-		if kind&chunkError != 0 {
-			return serverError(data)
-		}
-		if err := take(kind, data); err != nil {
-			return err
-		}
-		if flags&lastChunk != 0 {
-			return nil
 		}
 	}
 }
@@ -310,17 +278,7 @@ func (c *Client) Blocks(offset, length, size uint64) ([]Block, error) {
 // Read fills b, of MaxWrite bytes at most, with what the disk has at offset.
 func (c *Client) Read(b []byte, offset uint64) error {
 	clear(b) // holes are not sent
-	r := request{command: cmdRead, offset: offset, length: uint64(len(b))}
-	err := c.ask(r, func(kind uint16, data []byte) error {
-		if kind != chunkData {
-			return nil
-		}
-		if len(data) < 8 || be.Uint64(data) < offset || be.Uint64(data)-offset > uint64(len(b)) || len(data)-8 > len(b)-int(be.Uint64(data)-offset) {
-			return fmt.Errorf("received %d bytes outside the requested range", len(data))
-		}
-		copy(b[be.Uint64(data)-offset:], data[8:])
-		return nil
-	})
+	err := c.do(request{command: cmdRead, offset: offset, length: uint64(len(b))}, nil, &call{into: b, offset: offset})
 	if err != nil {
 		return fmt.Errorf("nbd: read %d bytes at offset %d: %w", len(b), offset, err)
 	}

@@ -2,7 +2,6 @@ package nbd
 
 import (
 	"fmt"
-	"io"
 )
 
 // Write writes data, of MaxWrite bytes at most, to a writable export.
@@ -26,26 +25,5 @@ func (c *Client) Zero(offset, length uint64) error {
 
 // change sends a request whose reply has no data. A server may send that reply in the simple or the structured form.
 func (c *Client) change(r request, data []byte) error {
-	if err := c.send(r, data); err != nil {
-		return err
-	}
-	magic, err := c.in.Peek(4)
-	if err != nil {
-		return err
-	}
-	if be.Uint32(magic) != responseMagic {
-		return c.receive(func(uint16, []byte) error { return nil })
-	}
-
-	var reply [16]byte
-	if _, err := io.ReadFull(c.in, reply[:]); err != nil {
-		return err
-	}
-	if be.Uint64(reply[8:]) != c.cookie {
-		return fmt.Errorf("invalid reply %x", reply)
-	}
-	if be.Uint32(reply[4:]) != 0 {
-		return serverError(reply[4:8])
-	}
-	return nil
+	return c.do(r, data, &call{})
 }
