@@ -99,6 +99,9 @@ type Node struct {
 	// SyncBudget limits the bandwidth of those copies together.
 	SyncBudget *syncbudget.Budget
 
+	// GuestWrites counts the disk writes of the protected guests that run here. Bulk jobs yield to them.
+	GuestWrites atomic.Uint64
+
 	// Verifying is held during an automatic verification, so that only one at a time reads this host's disks.
 	Verifying sync.Mutex
 

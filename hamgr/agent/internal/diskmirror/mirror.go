@@ -47,15 +47,16 @@ type Session struct {
 // Mirror replicates the disks of one session. It also works for a guest without disks. Only Flush, CheckJobs, Load,
 // PendingWrites and PendingBytes are safe for concurrent use.
 type Mirror struct {
-	ctx       context.Context // ends with the session
-	session   Session
-	libvirt   *virt.Host
-	monitor   func() *qmp.Client // returns a client for the guest's QEMU
-	log       *slog.Logger
-	health    storageHealth
-	budget    budgetShare
-	synced    *atomic.Pointer[Mirror] // the Tracker's
-	exporting *sync.Mutex             // the Tracker's
+	ctx        context.Context // ends with the session
+	session    Session
+	libvirt    *virt.Host
+	monitor    func() *qmp.Client // returns a client for the guest's QEMU
+	log        *slog.Logger
+	health     storageHealth
+	budget     budgetShare
+	synced     *atomic.Pointer[Mirror] // the Tracker's
+	hostWrites *atomic.Uint64          // see node.Node.GuestWrites
+	exporting  *sync.Mutex             // the Tracker's
 
 	queue   *queue
 	sending sync.WaitGroup  // the goroutine that sends the queue

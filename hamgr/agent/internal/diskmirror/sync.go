@@ -105,7 +105,9 @@ func (m *Mirror) startJob(i int, disk mirror.Disk) error {
 		m.conns = append(m.conns, conn)
 		m.servers.Go(func() {
 			v := m.session.Volumes[i]
-			to := lenientTarget{&target{queue: m.queue, cache: m.cache, disk: i, cluster: v.Cluster, size: v.Size}}
+			to := lenientTarget{&target{
+				queue: m.queue, cache: m.cache, count: m.hostWrites, disk: i, cluster: v.Cluster, size: v.Size,
+			}}
 			if err := nbd.Serve(conn, v.Size, to); err != nil {
 				m.log.Info("a disk is no longer mirrored", "disk", disk.Name, "cause", err)
 			}

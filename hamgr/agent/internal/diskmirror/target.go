@@ -2,6 +2,7 @@ package diskmirror
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -10,6 +11,7 @@ import (
 type target struct {
 	queue *queue
 	cache *writeback
+	count *atomic.Uint64 // see node.Node.GuestWrites; may be nil
 	disk  int
 
 	cluster, size uint64 // of the image; see image.Disk
@@ -31,6 +33,9 @@ func (t *target) Write(offset uint64, data []byte) error {
 		}
 	}
 	t.cache.put(t.disk)
+	if t.count != nil {
+		t.count.Add(1)
+	}
 	return nil
 }
 

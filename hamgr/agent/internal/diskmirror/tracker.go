@@ -62,7 +62,7 @@ func (t *Tracker) NewMirror(ctx context.Context, s Session) *Mirror {
 	t.last = &Mirror{
 		ctx: ctx, session: s, libvirt: t.node.Libvirt, log: t.log, synced: &t.synced, exporting: &t.exporting,
 		budget: budgetShare{t.node.SyncBudget, t.node.Rates().SyncBandwidth},
-		queue:  newQueue(ctx, s.Abort), health: t.node.Storage,
+		queue:  newQueue(ctx, s.Abort), health: t.node.Storage, hostWrites: &t.node.GuestWrites,
 		monitor: func() *qmp.Client { return t.node.Libvirt.Monitor(s.Policy.Domain) },
 	}
 	return t.last

@@ -1,0 +1,102 @@
+// Package inflight lets a bulk job keep a device busy without harming the guests that use it too.
+//
+// A Pipeline keeps several requests in flight, but no more than the device serves without a long queue. A Yielder makes
+// the job rest while it measurably slows a guest down. Each belongs to one goroutine at a time.
+package inflight
+
+import "time"
+
+const (
+	// Depth is the largest number of requests in flight. With requests of at most RequestSize bytes, it bounds the memory
+	// of a job. It leaves one of the 16 requests that QEMU's NBD server takes at a time for other questions.
+	Depth       = 15
+	RequestSize = 1 << 20
+
+	initialDepth = 4
+
+	// The depth shrinks while requests take longer than both maxQueueing and slowFactor times a request that had no other
+	// ahead of it. Another program's request then waits for about that long.
+	maxQueueing, slowFactor = 25 * time.Millisecond, 3
+)
+
+// Pipeline runs requests concurrently, and completes them in order. The zero value is ready to use, and so is one
+// whose Wait or Close has returned. It keeps what it has learned about the device.
+type Pipeline struct {
+	pending []*request // the oldest first
+	depth   int
+	alone   time.Duration // the latency of the last request that had no other ahead of it
+}
+
+type request struct {
+	ended    chan struct{}
+	err      error         // valid once ended is closed
+	took     time.Duration // likewise
+	first    bool          // no other was in flight when it began
+	complete func() error
+}
+
+// Go runs work in a goroutine of its own, as soon as the device can take another request. A later call of Go or Wait runs
+// complete in the caller's goroutine, after work and all earlier requests have succeeded. complete may be nil.
+//
+// An error belongs to an earlier request. The pipeline is then closed, and work does not run.
+func (p *Pipeline) Go(work, complete func() error) error {
+	if p.depth == 0 {
+		p.depth = initialDepth
+	}
+	for len(p.pending) >= p.depth {
+		if err := p.completeOldest(); err != nil {
+			return err
+		}
+	}
+
+	r := &request{ended: make(chan struct{}), first: len(p.pending) == 0, complete: complete}
+	p.pending = append(p.pending, r)
+	go func() {
+		defer close(r.ended)
+		began := time.Now()
+		r.err = work()
+		r.took = time.Since(began)
+	}()
+	return nil
+}
+
+// Wait completes all requests. After an error, the pipeline is closed.
+func (p *Pipeline) Wait() error {
+	for len(p.pending) > 0 {
+		if err := p.completeOldest(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Close waits for the work in flight, and completes none of it.
+func (p *Pipeline) Close() {
+	for _, r := range p.pending {
+		<-r.ended
+	}
+	p.pending = nil
+}
+
+func (p *Pipeline) completeOldest() error {
+	r := p.pending[0]
+	<-r.ended
+	p.pending[0], p.pending = nil, p.pending[1:]
+	if r.first {
+		p.alone = r.took
+	}
+	if r.took > max(maxQueueing, slowFactor*p.alone) {
+		p.depth = max(p.depth-1, 1)
+	} else {
+		p.depth = min(p.depth+1, Depth)
+	}
+
+	err := r.err
+	if err == nil && r.complete != nil {
+		err = r.complete()
+	}
+	if err != nil {
+		p.Close()
+	}
+	return err
+}
