@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -25,7 +26,8 @@ type Older interface {
 // comparison is the state of a checksum resync.
 type comparison struct {
 	touched   []bits // for each disk, the blocks that the primary has written since the resync began
-	continued bool   // the files contain data of an interrupted copy
+	reads     inflight.Pipeline
+	continued bool // the files contain data of an interrupted copy
 
 	older   []Older // one for each disk; nil without an older copy
 	broken  []bool  // the older disk has failed a read, and further attempts could take long
@@ -116,7 +118,7 @@ func (d *Disks) differ(q wire.Sums) ([]bool, error) {
 	}
 	d.files[q.Disk].beginChange() // It changes no block that has a sample; see comparison.touch.
 	defer endChange(d.files[q.Disk])
-	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size}
+	r := &sumRequest{q: q, comparison: d.compare, file: d.files[q.Disk], size: d.disks[q.Disk].Size, pacer: d.pacer}
 	if err := d.afterInitialWrite(d.unlessEvicted(q.Disk, r.answer)); err != nil {
 		return nil, err
 	}

@@ -152,6 +152,7 @@ func (d *Disks) moveBatch(s *staging) error {
 	from, to := s.files[s.disk], d.files[s.disk]
 	size := d.disks[s.disk].Size
 	last := divideUp(size, cluster)
+	d.readAhead(from, from.place(s.next*cluster), mergeBatchSize*cluster)
 	var moved []extent
 	for count := 0; count < mergeBatchSize && s.next < last; {
 		// A commit adds no table entries during the merge, so the search needs no lock.

@@ -224,6 +224,14 @@ func (p *pacer) record(payload []byte) {
 	}
 }
 
+// recordLocal adds a write to the backlog that this host has supplied itself. p may be nil.
+func (p *pacer) recordLocal(disk int, offset, length uint64) {
+	if p != nil {
+		p.accounts[disk].Write(time.Now(), offset, length)
+		wait.Notify(p.changed)
+	}
+}
+
 // noteCommit lifts the limit of the initial copy. p may be nil.
 func (p *pacer) noteCommit() {
 	if p != nil && !p.committed.Swap(true) {

@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -156,5 +158,37 @@ func (p *prefetcher) await(parts []filePart) <-chan struct{} {
 func (p *prefetcher) add(n int) {
 	if now := p.pending.Add(int64(n)); now >= maxPrefetches != (now-int64(n) >= maxPrefetches) {
 		wait.Notify(p.changed)
+	}
+}
+
+// readAhead brings so many bytes of a file's data into the page cache, from an offset on. A merge can then copy them
+// without waiting for the device while it holds d.mu. Errors are left to that.
+func (d *Disks) readAhead(f *diskFile, at, bytes int64) {
+	d.mu.Lock()
+	paced := d.pacer != nil // Otherwise no commit would wait.
+	d.mu.Unlock()
+
+	var reads inflight.Pipeline
+	defer reads.Close()
+	for paced && bytes > 0 {
+		var end int64
+		err := f.control("seek in", func(fd int) (err error) {
+			if at, err = unix.Seek(fd, at, unix.SEEK_DATA); err == nil {
+				end, err = unix.Seek(fd, at, unix.SEEK_HOLE)
+			}
+			return err
+		})
+		if err != nil {
+			return
+		}
+
+		from, length := at, min(end-at, inflight.RequestSize)
+		_ = reads.Go(func() error {
+			data := buffers.Get(int(length))
+			defer buffers.Put(data)
+			_, _ = f.ReadAt(data, from)
+			return nil
+		}, nil)
+		at, bytes = at+length, bytes-max(length, cluster)
 	}
 }

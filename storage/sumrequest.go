@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -18,12 +20,14 @@ type sumRequest struct {
 	q wire.Sums
 	*comparison
 	file    *diskFile
+	pacer   *pacer // may be nil
 	size    uint64 // of the disk
 	missing []bool // the block is not known to be right yet
 }
 
 // answer supplies every block that this host has, and leaves the others marked in r.missing.
 func (r *sumRequest) answer() error {
+	defer r.reads.Close()
 	r.missing = slices.Repeat([]bool{true}, len(r.q.Sums))
 	if err := r.supplyZeroes(); err != nil {
 		return err
@@ -32,7 +36,7 @@ func (r *sumRequest) answer() error {
 		// The page cache may still hold data whose write-back failed during the interrupted attempt.
 		at, length := r.span(0, len(r.missing))
 		_ = r.file.control("fadvise", func(fd int) error { return unix.Fadvise(fd, at, length, unix.FADV_DONTNEED) })
-		if err := r.verify(0, len(r.missing)); err != nil {
+		if err := r.verify(r.pending); err != nil {
 			return err
 		}
 	}
@@ -82,20 +86,69 @@ func (r *sumRequest) supplyZeroes() error {
 	return nil
 }
 
-// verify accepts the blocks of a range that already have the right checksum in the new file.
-func (r *sumRequest) verify(from, to int) error {
-	buf := make([]byte, wire.SumBlock)
-	for i := from; i < to; i++ {
-		if !r.pending(i) || r.q.Sums[i] == wire.Unchanged {
-			continue
+// readResult is a block that was read for a request.
+type readResult struct {
+	index  int
+	at     int64
+	data   []byte // nil if the read has failed
+	equal  bool   // it has the primary's checksum
+	failed error
+}
+
+// read reads the blocks that match from a disk in parallel, and passes them to take in order.
+func (r *sumRequest) read(disk io.ReaderAt, match func(i int) bool, take func(readResult) error) error {
+	const atOnce = inflight.RequestSize / wire.SumBlock
+	for from, to := range r.runs(match) {
+		for ; from < to; from += atOnce {
+			first, last := from, min(from+atOnce, to)
+			if !match(first) { // The disk has failed meanwhile.
+				break
+			}
+			var buf []byte
+			var blocks []readResult
+			err := r.reads.Go(func() error {
+				buf, blocks = r.readBlocks(disk, first, last)
+				return nil
+			}, func() error {
+				defer buffers.Put(buf)
+				for _, b := range blocks {
+					if err := take(b); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
 		}
-		at, length := r.span(i, i+1)
-		if _, err := r.file.ReadAt(buf[:length], at); err != nil {
-			return err
-		}
-		r.missing[i] = wire.SumOf(buf[:length]) != r.q.Sums[i]
 	}
-	return nil
+	return r.reads.Wait()
+}
+
+// readBlocks reads a range of blocks into a new buffer, and compares them. It may run in any goroutine.
+func (r *sumRequest) readBlocks(disk io.ReaderAt, from, to int) (buf []byte, blocks []readResult) {
+	start, length := r.span(from, to)
+	buf = buffers.Get(int(length))
+	n, err := disk.ReadAt(buf, start)
+	for i := from; i < to; i++ {
+		at, size := r.span(i, i+1)
+		b := readResult{index: i, at: at, failed: err}
+		if at-start+size <= int64(n) && (err == nil || errors.Is(err, io.EOF)) {
+			b.data, b.failed = buf[at-start:][:size], nil
+			b.equal = r.q.Sums[i] != wire.Unchanged && wire.SumOf(b.data) == r.q.Sums[i]
+		}
+		blocks = append(blocks, b)
+	}
+	return buf, blocks
+}
+
+// verify accepts those of some blocks that already have the right checksum in the new file.
+func (r *sumRequest) verify(match func(i int) bool) error {
+	return r.read(r.file, func(i int) bool { return match(i) && r.q.Sums[i] != wire.Unchanged }, func(b readResult) error {
+		r.missing[b.index] = !b.equal
+		return b.failed
+	})
 }
 
 // trusts reports whether a block of the older disk is right without a comparison.
@@ -104,12 +157,15 @@ func (r *sumRequest) trusts(i int) bool {
 }
 
 func (r *sumRequest) takeOlder() error {
+	cloned := make([]bool, len(r.missing))
 	for from, to := range r.runs(r.pending) {
 		if r.clone(from, to) {
-			r.acceptClone(from, to)
-		} else if err := r.copy(from, to); err != nil {
-			return err
+			copy(cloned[from:], slices.Repeat([]bool{true}, to-from))
 		}
+	}
+	r.acceptClones(cloned)
+	if err := r.copy(func(i int) bool { return r.pending(i) && !cloned[i] }); err != nil {
+		return err
 	}
 	if CheckVersions(r.versions) != nil { // somebody has changed the older disk, perhaps during this request
 		r.broken[r.q.Disk] = true
@@ -135,45 +191,33 @@ func (r *sumRequest) clone(from, to int) bool {
 	return err == nil
 }
 
-// acceptClone decides which blocks of a cloned range are right. It reads them from the replica, because the older disk
+// acceptClones decides which of the cloned blocks are right. It reads them from the replica, because the older disk
 // could change between a comparison and the cloning. The primary overwrites the blocks that are not accepted.
-func (r *sumRequest) acceptClone(from, to int) {
-	if r.verify(from, to) != nil {
+func (r *sumRequest) acceptClones(cloned []bool) {
+	if r.verify(func(i int) bool { return cloned[i] }) != nil {
 		r.broken[r.q.Disk], r.noClone[r.q.Disk] = true, true
 	}
-	for i := from; i < to; i++ {
-		r.missing[i] = r.missing[i] && !r.trusts(i)
+	for i := range cloned {
+		r.missing[i] = r.missing[i] && (!cloned[i] || !r.trusts(i))
 	}
 }
 
-// copy writes those blocks of a range that are right on the older disk.
-func (r *sumRequest) copy(from, to int) error {
-	const atOnce = wire.MaxDiskWrite / wire.SumBlock
-	buf := make([]byte, min(to-from, atOnce)*wire.SumBlock)
-	for ; from < to && !r.broken[r.q.Disk]; from += atOnce {
-		end := min(from+atOnce, to)
-		start, length := r.span(from, end)
-		n, err := r.older[r.q.Disk].ReadAt(buf[:length], start)
-		if err != nil && !errors.Is(err, io.EOF) {
-			r.broken[r.q.Disk] = true
+// copy writes those of some blocks that are right on the older disk.
+func (r *sumRequest) copy(match func(i int) bool) error {
+	disk := r.q.Disk
+	return r.read(r.older[disk], func(i int) bool { return match(i) && !r.broken[disk] }, func(b readResult) error {
+		if b.failed != nil && !errors.Is(b.failed, io.EOF) {
+			r.broken[disk] = true
+		}
+		if r.broken[disk] || b.data == nil || !b.equal && !r.trusts(b.index) {
 			return nil
 		}
-
-		for i := from; i < end; i++ {
-			at, size := r.span(i, i+1)
-			block := buf[at-start:][:size]
-			wasRead := at-start+size <= int64(n)
-			isRight := wasRead && (r.trusts(i) || wire.SumOf(block) == r.q.Sums[i])
-			if !isRight {
-				continue
-			}
-			if err := r.write(block, at); err != nil {
-				return err
-			}
-			r.missing[i] = false
+		if err := r.write(b.data, b.at); err != nil {
+			return err
 		}
-	}
-	return nil
+		r.missing[b.index] = false
+		return nil
+	})
 }
 
 // write writes a block unless the file has it already.
@@ -187,6 +231,7 @@ func (r *sumRequest) write(block []byte, at int64) error {
 	if wire.IsZero(block) {
 		return r.file.punch(at, int64(len(block)))
 	}
+	r.pacer.recordLocal(r.q.Disk, uint64(at), uint64(len(block)))
 	_, err := r.file.WriteAt(block, at)
 	return err
 }

@@ -40,6 +40,22 @@ func TestRequestsCompleteInOrder(t *testing.T) {
 	})
 }
 
+func TestThenFollowsTheEarlierRequests(t *testing.T) {
+	var p Pipeline
+	var got []int
+	note := func(i int) func() error { return func() error { got = append(got, i); return nil } }
+	check.Must(t, errors.Join(p.Then(note(1)), p.Go(func() error { return nil }, note(2)), p.Then(note(3))))
+	if !slices.Equal(got, []int{1}) {
+		t.Errorf("got %v before the request was completed, want only the first step", got)
+	}
+	for range Depth - 1 {
+		check.Must(t, p.Then(note(4)))
+	}
+	if len(got) != Depth+2 || !slices.IsSorted(got) {
+		t.Errorf("got %v, want all steps in order", got)
+	}
+}
+
 func TestErrorEndsAllWork(t *testing.T) {
 	failure := errors.New("a bad sector")
 	for _, inWork := range []bool{true, false} {

@@ -32,7 +32,7 @@ type request struct {
 	err      error         // valid once ended is closed
 	took     time.Duration // likewise
 	first    bool          // no other was in flight when it began
-	complete func() error
+	complete []func() error
 }
 
 // Go runs work in a goroutine of its own, as soon as the device can take another request. A later call of Go or Wait runs
@@ -49,7 +49,10 @@ func (p *Pipeline) Go(work, complete func() error) error {
 		}
 	}
 
-	r := &request{ended: make(chan struct{}), first: len(p.pending) == 0, complete: complete}
+	r := &request{ended: make(chan struct{}), first: len(p.pending) == 0}
+	if complete != nil {
+		r.complete = append(r.complete, complete)
+	}
 	p.pending = append(p.pending, r)
 	go func() {
 		defer close(r.ended)
@@ -57,6 +60,19 @@ func (p *Pipeline) Go(work, complete func() error) error {
 		r.err = work()
 		r.took = time.Since(began)
 	}()
+	return nil
+}
+
+// Then runs complete after all requests so far have completed, which may be immediately.
+func (p *Pipeline) Then(complete func() error) error {
+	if len(p.pending) == 0 {
+		return complete()
+	}
+	last := p.pending[len(p.pending)-1]
+	last.complete = append(last.complete, complete)
+	if len(last.complete) > Depth { // The steps must not pile up without a limit.
+		return p.Wait()
+	}
 	return nil
 }
 
@@ -92,8 +108,8 @@ func (p *Pipeline) completeOldest() error {
 	}
 
 	err := r.err
-	if err == nil && r.complete != nil {
-		err = r.complete()
+	for i := 0; err == nil && i < len(r.complete); i++ {
+		err = r.complete[i]()
 	}
 	if err != nil {
 		p.Close()

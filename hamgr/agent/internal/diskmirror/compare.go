@@ -3,8 +3,9 @@ package diskmirror
 import (
 	"errors"
 	"fmt"
-	"slices"
 
+	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -34,8 +35,12 @@ func (m *Mirror) copyDifferent(unchanged *wire.Moment) error {
 func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64)) (err error) {
 	sender := m.session.Sender
 	var asked []wire.Sums // the backup host compares while the next checksums are computed
-
 	settle := func(keep int) error {
+		if keep == 0 {
+			if err := m.reads.Wait(); err != nil {
+				return err
+			}
+		}
 		for len(asked) > keep {
 			q := asked[0]
 			asked = asked[1:]
@@ -64,10 +69,16 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 		if q.Sums, err = from.sums(at, min(sumsAtOnce, from.size-at), onlyDirty); err != nil {
 			return err
 		}
-		if err := sender.Sums(m.ctx, q); err != nil {
+		err = m.reads.Then(func() error {
+			asked = append(asked, q)
+			if err := m.queue.awaitBulkCredit(q.Disk); err != nil { // The backup host writes the equal blocks too.
+				return err
+			}
+			return sender.Sums(m.ctx, q)
+		})
+		if err != nil {
 			return err
 		}
-		asked = append(asked, q)
 		if err := settle(1); err != nil {
 			return err
 		}
@@ -76,7 +87,7 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 	return settle(0)
 }
 
-// sums returns the checksums of a range. It does not read blocks that QEMU knows to be empty, and with onlyDirty it
+// sums returns the checksums of a range, which are valid once Mirror.reads has completed. It does not read blocks that QEMU knows to be empty, and with onlyDirty it
 // does not read unchanged blocks either.
 func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error) {
 	r.stall.Reset(stallTimeout)
@@ -86,33 +97,35 @@ func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error)
 	}
 
 	mustRead := func(b nbd.Block) bool { return b.HasData && (b.Dirty || !onlyDirty) }
-	sums := make([]wire.Sum, 0, len(blocks))
-	var buf []byte
-	for len(sums) < len(blocks) {
-		rest := blocks[len(sums):]
+	sums := make([]wire.Sum, len(blocks))
+	for i := 0; i < len(blocks); {
 		n := 0
-		for n < min(len(rest), nbd.MaxWrite/wire.SumBlock) && mustRead(rest[n]) {
+		for i+n < len(blocks) && n < inflight.RequestSize/wire.SumBlock && mustRead(blocks[i+n]) {
 			n++
 		}
-
-		switch {
-		case !rest[0].HasData:
-			sums = append(sums, wire.Sum{})
-		case n == 0:
-			sums = append(sums, wire.Unchanged)
-		default:
-			start := uint64(len(sums)) * wire.SumBlock
-			size := int(min(uint64(n)*wire.SumBlock, length-start))
-			buf = slices.Grow(buf[:0], size)[:size]
-			if err := r.Read(buf, offset+start); err != nil {
+		if start := uint64(i) * wire.SumBlock; n > 0 {
+			into, size := sums[i:i+n], int(min(uint64(n)*wire.SumBlock, length-start))
+			if err := r.mirror.startRead(func() error { return r.readSums(into, offset+start, size) }, nil); err != nil {
 				return nil, err
 			}
-			for block := range slices.Chunk(buf, wire.SumBlock) {
-				sums = append(sums, wire.SumOf(block))
-			}
+		} else if blocks[i].HasData {
+			sums[i] = wire.Unchanged
 		}
+		i += max(n, 1)
 	}
 	return sums, nil
+}
+
+func (r *reader) readSums(sums []wire.Sum, offset uint64, length int) error {
+	data := buffers.Get(length)
+	defer buffers.Put(data)
+	if err := r.Read(data, offset); err != nil {
+		return err
+	}
+	for i := range sums {
+		sums[i] = wire.SumOf(data[i*wire.SumBlock : min((i+1)*wire.SumBlock, length)])
+	}
+	return nil
 }
 
 // sendDifferent waits for the answer to a checksum request, and sends the blocks that the backup host lacks.

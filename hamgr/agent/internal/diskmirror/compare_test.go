@@ -39,7 +39,8 @@ func TestOnlyCleanBlocksAreReportedAsUnchanged(t *testing.T) {
 		true:  {sum(1), wire.Unchanged, {}, sum(4), sum(5)},
 		false: {sum(1), sum(2), {}, sum(4), sum(5)},
 	} {
-		if got, err := r.sums(0, 5*wire.SumBlock, onlyDirty); err != nil || !slices.Equal(got, want) {
+		got, err := r.sums(0, 5*wire.SumBlock, onlyDirty)
+		if err = errors.Join(err, r.mirror.reads.Wait()); err != nil || !slices.Equal(got, want) {
 			t.Errorf("onlyDirty %v: got %x and error %v, want %x", onlyDirty, got, err, want)
 		}
 	}

@@ -80,6 +80,13 @@ func (q *queue) grant(grants []wire.Grant) {
 	})
 }
 
+// awaitBulkCredit waits until a copy may cause further writes to a disk, without sending them.
+func (q *queue) awaitBulkCredit(disk int) error {
+	impatient := time.Now().Add(maxRepayment)
+	defer time.AfterFunc(maxRepayment, q.wake).Stop()
+	return q.await(func() bool { return q.credit.allow(disk, time.Now().Before(impatient)) })
+}
+
 // AwaitCredit precedes a checkpoint. Each checkpoint lets the writes in flight pass without credit, so a guest could
 // outrun any device by causing checkpoints often enough. The next one therefore waits until those writes are paid for.
 func (m *Mirror) AwaitCredit() {

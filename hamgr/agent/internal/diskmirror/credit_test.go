@@ -1,10 +1,14 @@
 package diskmirror
 
 import (
+	"encoding/json"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/qmptest"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -144,4 +148,31 @@ func TestCheckpointWaitsUntilThePreviousOneIsPaidFor(t *testing.T) {
 		wantWait(t, "a checkpoint with a debt", await(), 120*time.Millisecond)
 		wantWait(t, "a checkpoint without one", await(), 0)
 	})
+}
+
+func TestChecksumsWaitForTheCreditOfACopy(t *testing.T) {
+	for _, c := range []struct {
+		guest, bulk uint64
+		want        time.Duration
+	}{{1, 1, 0}, {1, 0, maxRepayment}, {0, 0, time.Minute}} {
+		synctest.Test(t, func(t *testing.T) {
+			q, began := newQueue(t.Context(), func(error) {}), time.Now()
+			grantWrites(q, c.guest, c.bulk)
+			defer time.AfterFunc(time.Minute, func() { grantWrites(q, 1, 0) }).Stop()
+			check.Must(t, q.awaitBulkCredit(0))
+			wantWait(t, "the request", time.Since(began), c.want)
+		})
+	}
+}
+
+func TestGuestRequestsAreThoseOfAllDisks(t *testing.T) {
+	count := guestRequests(t.Context(), func() *qmp.Client {
+		return qmp.New(qmptest.NewMonitor(func(string, json.RawMessage, []*os.File) (any, error) {
+			stats := map[string]any{"stats": map[string]int{"rd_operations": 1, "wr_operations": 10}}
+			return []any{stats, stats}, nil
+		}))
+	})
+	if got := count(); got != 22 {
+		t.Errorf("got %d requests, want 22", got)
+	}
 }

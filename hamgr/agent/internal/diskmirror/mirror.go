@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -65,6 +66,9 @@ type Mirror struct {
 	cache   *writeback      // nil in restart mode, where the guest is never paused
 	tpm     tpm
 	drains  drainLocks
+	reads   inflight.Pipeline // of Sync
+	yielder *inflight.Yielder // likewise
+
 	bitmaps *bitmaps           // nil until Sync has copied the disks
 	atExit  <-chan []imageStat // see watchExit; nil until then too
 

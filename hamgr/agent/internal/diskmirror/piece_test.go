@@ -74,14 +74,14 @@ func TestCopyEndsWithTheSession(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	q := newQueue(ctx, func(error) {})
 	broken := errors.New("broken")
-	if err := q.copy(&piece{data: make([]byte, 1)}, func([]byte, uint64) error { return broken }); !errors.Is(err, broken) || q.reading != nil {
+	if err := q.copy(&piece{data: make([]byte, 1)}, func([]byte, uint64) error { return broken }); !errors.Is(err, broken) || len(q.reading) > 0 {
 		t.Errorf("got %v with the piece %v, want the read error and no piece", err, q.reading)
 	}
 	if err := q.put(wire.DiskWrite{Length: maxQueued, Data: make([]byte, maxQueued)}); err != nil {
 		t.Fatal(err)
 	}
 	err := q.copy(&piece{data: make([]byte, 1)}, func([]byte, uint64) error { cancel(); return nil })
-	if !errors.Is(err, context.Canceled) || q.reading != nil {
+	if !errors.Is(err, context.Canceled) || len(q.reading) > 0 {
 		t.Errorf("got %v with the piece %v, want a cancellation and no piece", err, q.reading)
 	}
 }

@@ -1,7 +1,6 @@
 package diskmirror
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"sync"
@@ -36,7 +35,7 @@ type queue struct {
 	hurried int           // the copy's writes that may still pass on the guest's terms
 	sending uint64        // the epoch of the writes that are being sent, or 0
 	failed  error         // once set, all writes are refused
-	reading *piece        // the range that copy is reading, or nil
+	reading []*piece      // the ranges that are being read, or wait for their turn
 	watch   *writeWatch   // the range that is being verified, or nil
 	tail    tail
 }
@@ -101,10 +100,8 @@ func (q *queue) await(done func() bool) error {
 // but ends the session before that has taken maxBlocked.
 func (q *queue) put(w wire.DiskWrite) error {
 	err := q.add(w.Disk, false, func() wire.DiskWrite {
-		if p := q.reading; p != nil && p.overlaps(w) {
-			newer := w
-			newer.Data = bytes.Clone(w.Data)
-			p.newer = append(p.newer, newer)
+		for _, p := range q.reading {
+			p.note(w)
 		}
 		q.watch.note(w)
 		return w

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
+	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -55,22 +57,61 @@ func (r *reader) used(yield func(offset, length uint64) error) error {
 	return nil
 }
 
-// send sends a range to the backup host.
+// send starts sending a range to the backup host. Mirror.reads completes that.
 func (r *reader) send(offset, length uint64) error {
-	m := r.mirror
-	for end := offset + length; offset < end; offset += nbd.MaxWrite {
-		n := min(end-offset, nbd.MaxWrite)
-		if err := m.queue.copy(&piece{disk: r.disk, offset: offset, data: buffers.Get(int(n))}, r.Read); err != nil {
-			return err
-		}
-		if r.sent != nil {
-			r.sent(n)
-		}
-		if err := m.budget.total.Wait(m.ctx, int(n)); err != nil {
+	for end := offset + length; offset < end; offset += inflight.RequestSize {
+		if err := r.sendPiece(offset, min(end-offset, inflight.RequestSize)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (r *reader) sendPiece(offset, length uint64) error {
+	m := r.mirror
+	p := &piece{disk: r.disk, offset: offset, data: buffers.Get(int(length))}
+	var stop func()
+	return m.startRead(func() error {
+		stop = m.queue.track(p)
+		return r.Read(p.data, offset)
+	}, func() error {
+		r.stall.Reset(stallTimeout)
+		err := m.queue.addPiece(p)
+		if stop(); err != nil {
+			return err
+		}
+		if r.sent != nil {
+			r.sent(length)
+		}
+		return m.budget.total.Wait(m.ctx, int(length))
+	})
+}
+
+// startRead is inflight.Pipeline.Go for the reads of a sync, which yield to the guests.
+func (m *Mirror) startRead(read, complete func() error) error {
+	if err := m.yielder.Yield(m.ctx, m.reads.Wait); err != nil {
+		return err
+	}
+	return m.reads.Go(read, complete)
+}
+
+// guestRequests returns an inflight.Counter for the reads and writes of a guest.
+func guestRequests(ctx context.Context, monitor func() *qmp.Client) inflight.Counter {
+	return func() (requests uint64) {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		var devices []struct {
+			Stats struct {
+				Reads  uint64 `json:"rd_operations"`
+				Writes uint64 `json:"wr_operations"`
+			}
+		}
+		_ = monitor().Execute(ctx, "query-blockstats", nil, &devices) // Without an answer, only its writes count.
+		for _, d := range devices {
+			requests += d.Stats.Reads + d.Stats.Writes
+		}
+		return requests
+	}
 }
 
 // sendSparse is like send, but does not read holes.
@@ -124,7 +165,11 @@ func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error)
 			}
 			disks = append(disks, &reader{export: client, stall: stall, mirror: m, disk: i, size: s.Volumes[i].Size})
 		}
-		return use(disks)
+		defer m.reads.Close()
+		if err := use(disks); err != nil {
+			return err
+		}
+		return m.reads.Wait()
 	})
 }
 

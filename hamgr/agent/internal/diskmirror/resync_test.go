@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -53,6 +54,7 @@ func (b blocks) apply(w wire.DiskWrite) {
 type thinExport struct {
 	export
 	content  blocks
+	mu       sync.Mutex // guards read
 	read     uint64
 	searched func() error // called before NextData returns
 }
@@ -79,6 +81,8 @@ func (e *thinExport) Read(b []byte, offset uint64) error {
 	for at := 0; at < len(b); at += block {
 		copy(b[at:], bytes.Repeat([]byte{e.content[offset+uint64(at)]}, block))
 	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	if e.read += uint64(len(b)); e.read > 8*largeRange {
 		return errors.New("too much was read")
 	}
@@ -96,6 +100,7 @@ func newThinReader(t *testing.T, size uint64, content blocks) (*reader, *thinExp
 // wantReplica applies the queued writes to a replica, and compares the result with the guest's disk.
 func wantReplica(t *testing.T, r *reader, replica, want blocks) {
 	t.Helper()
+	check.Must(t, r.mirror.reads.Wait())
 	for _, w := range r.mirror.queue.open().writes {
 		replica.apply(w)
 	}
@@ -234,7 +239,7 @@ func TestFullSyncEndsAtTheFirstFailure(t *testing.T) {
 	t.Run("while it sends them", func(t *testing.T) {
 		r, _ := newThinReader(t, thinSize, blocks{0: 1})
 		r.mirror.queue.fail(errClosed)
-		if err := r.mirror.copyUsed([]*reader{r}, nil); !errors.Is(err, errClosed) {
+		if err := errors.Join(r.mirror.copyUsed([]*reader{r}, nil), r.mirror.reads.Wait()); !errors.Is(err, errClosed) {
 			t.Errorf("got %v, want the error of the queue", err)
 		}
 	})

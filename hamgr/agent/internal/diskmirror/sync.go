@@ -9,6 +9,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -79,6 +80,9 @@ func (m *Mirror) copy() error {
 	}
 	if err := m.awaitCopy(); err != nil {
 		return err
+	}
+	if m.hostWrites != nil {
+		m.yielder = inflight.NewYielder(guestRequests(m.ctx, m.monitor), m.hostWrites.Load)
 	}
 	return m.sendOld()
 }
