@@ -83,12 +83,30 @@ func TestFollowerReportsAFailedRead(t *testing.T) {
 	f, err := l.Follow()
 	check.Must(t, err)
 	defer f.Close()
-	err = l.failing("read vda.raw", unix.EIO, func() error {
-		_, err := f.Pass(func(wire.DiskWrite) error { return errors.New("data was sent") })
-		return err
+	l.breakReads(0)
+	if _, err := f.Pass(func(wire.DiskWrite) error { return errors.New("data was sent") }); !errors.Is(err, unix.EBADF) {
+		t.Errorf("got %v, want the error of the read", err)
+	}
+}
+
+// breakReads makes the reads of an image fail in all goroutines.
+func (l *life) breakReads(disk int) {
+	writeOnly, err := os.OpenFile(l.Path(disk), os.O_WRONLY, 0)
+	check.Must(l.t, err)
+	defer writeOnly.Close()
+	check.Must(l.t, l.files[disk].control("replace", func(fd int) error {
+		return unix.Dup3(int(writeOnly.Fd()), fd, unix.O_CLOEXEC)
+	}))
+}
+
+func TestUnreadableBlockOfAnInterruptedCopyEndsTheResync(t *testing.T) {
+	l := newLife(t, func(l *life) error {
+		return errors.Join(l.create(nil), l.fill(0, 'a'), l.Reached(wire.Moment{Session: "a", Epoch: 1}), l.Close(),
+			l.adopt(ContinueDisks(l.dir, l.at("3"), "b", l.layout)))
 	})
-	if !errors.Is(err, unix.EIO) {
-		t.Errorf("got %v, want EIO", err)
+	l.breakReads(0)
+	if missing, err := l.Differ(sumsOf(filledBlocks('a', 'a'))); !errors.Is(err, unix.EBADF) {
+		t.Errorf("got %v and %v, want the error of the read", missing, err)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -22,7 +24,7 @@ type Follower struct {
 	d       *Disks
 	files   []*diskFile
 	changed []changes // for each disk, since the last pass began; nil before the first pass; guarded by d.mu
-	buf     []byte
+	reads   inflight.Pipeline
 }
 
 // Follow returns a new Follower, and ends the previous one. The replica must have had a commit, and must be merged.
@@ -37,7 +39,7 @@ func (d *Disks) Follow() (*Follower, error) {
 	case !d.copied || d.staging != nil:
 		return nil, ErrIncomplete
 	}
-	d.follower = &Follower{d: d, files: d.files, buf: make([]byte, wire.MaxDiskWrite)}
+	d.follower = &Follower{d: d, files: d.files}
 	return d.follower, nil
 }
 
@@ -72,6 +74,7 @@ func (f *Follower) Pass(send func(wire.DiskWrite) error) (epoch uint64, err erro
 	changed, epoch := f.changed, f.d.committed
 	f.changed = fresh
 	f.d.mu.Unlock()
+	defer f.reads.Close()
 	for i, disk := range f.d.disks {
 		ranges := slices.Values([]extent{{0, disk.Size}})
 		if changed != nil {
@@ -83,35 +86,55 @@ func (f *Follower) Pass(send func(wire.DiskWrite) error) (epoch uint64, err erro
 			}
 		}
 	}
+	if err := f.reads.Wait(); err != nil {
+		return 0, err
+	}
 	return epoch, f.check()
 }
 
-// sendRange sends a part of a disk. It does not read large holes, and sends blocks of zeroes as holes.
+// sendRange starts sending a part of a disk. It does not read large holes, and sends blocks of zeroes as holes.
 func (f *Follower) sendRange(disk int, at, end uint64, send func(wire.DiskWrite) error) error {
 	file := f.files[disk]
 	for at < end {
-		length, data := min(end-at, maxSeedHole), []byte(nil)
-		var err error
-		if empty := sparse.InFile(file.File, at, wire.SumBlock, 0); empty > 0 {
-			length = min(length, min(empty, maxSeedHole/wire.SumBlock)*wire.SumBlock)
-		} else {
-			data = f.buf[:min(length, wire.MaxDiskWrite)]
-			length = uint64(len(data))
-			_, err = file.ReadAt(data, int64(at))
-		}
-		if err := cmp.Or(f.check(), file.checkRollback()); err != nil {
-			return err
-		}
-		if err != nil {
-			return fmt.Errorf("read disk %s at offset %d: %w", f.d.disks[disk].Target, at, err)
+		w := wire.DiskWrite{Disk: disk, Offset: at, Length: min(end-at, maxSeedHole)}
+		var readErr error
+		complete := func() error {
+			defer buffers.Put(w.Data)
+			return f.forward(w, readErr, send)
 		}
 
-		for _, w := range wire.SplitZeroes(wire.DiskWrite{Disk: disk, Offset: at, Length: length, Data: data}) {
-			if err := send(w); err != nil {
-				return err
-			}
+		var err error
+		if empty := sparse.InFile(file.File, at, wire.SumBlock, 0); empty > 0 {
+			w.Length = min(w.Length, min(empty, maxSeedHole/wire.SumBlock)*wire.SumBlock)
+			err = f.reads.Then(complete)
+		} else {
+			w.Length = min(w.Length, inflight.RequestSize)
+			w.Data = buffers.Get(int(w.Length))
+			err = f.reads.Go(func() error {
+				_, readErr = file.ReadAt(w.Data, int64(w.Offset))
+				return nil
+			}, complete)
 		}
-		at += length
+		if err != nil {
+			return err
+		}
+		at += w.Length
+	}
+	return nil
+}
+
+// forward sends what a read has returned, if that can be trusted.
+func (f *Follower) forward(read wire.DiskWrite, readErr error, send func(wire.DiskWrite) error) error {
+	if err := cmp.Or(f.check(), f.files[read.Disk].checkRollback()); err != nil {
+		return err
+	}
+	if readErr != nil {
+		return fmt.Errorf("read disk %s at offset %d: %w", f.d.disks[read.Disk].Target, read.Offset, readErr)
+	}
+	for _, w := range wire.SplitZeroes(read) {
+		if err := send(w); err != nil {
+			return err
+		}
 	}
 	return nil
 }

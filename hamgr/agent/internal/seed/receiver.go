@@ -30,6 +30,9 @@ func Receive(conn net.Conn, r *wire.Receiver, h wire.Hello, disks *storage.Disks
 	if err := r.Accept(disks.Offer()); err != nil {
 		return fmt.Errorf("accept the seed: %w", err)
 	}
+	limit := limitBacklog(disks, len(h.Disks))
+	defer limit.end()
+
 	for {
 		conn.SetDeadline(time.Now().Add(silenceTimeout))
 		f, err := r.Next()
@@ -39,6 +42,7 @@ func Receive(conn net.Conn, r *wire.Receiver, h wire.Hello, disks *storage.Disks
 		if err := handle(r, h, disks, f); err != nil {
 			return err
 		}
+		limit.await(f)
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/transport"
+	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/qos"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
@@ -29,6 +31,8 @@ const (
 	recoveredAfter = 10 * time.Second
 	// confirmEvery is the number of bytes after which the other host must answer, which is also its chance to refuse.
 	confirmEvery = 16 << 20
+	// compareAtOnce is the number of bytes that one checksum request covers. The other host reads them in parallel.
+	compareAtOnce = 16 << 20
 )
 
 // The epoch of an END frame is the commit that the seed has reached, or one of these.
@@ -42,15 +46,17 @@ var errStalled = fmt.Errorf("nothing could be copied for %v; check both hosts' d
 // stream is one connection of a job.
 type stream struct {
 	*job
-	ctx   context.Context
-	wire  *wire.Sender
-	stall *time.Timer
-	pace  pace
+	ctx     context.Context
+	wire    *wire.Sender
+	stall   *time.Timer
+	pace    pace
+	yielder *inflight.Yielder // of the first pass
 
 	began       time.Time
-	total, read uint64 // bytes of data in the first pass
-	compare     bool   // the other host may have some of the first pass
-	unpaid      int    // bytes that the budget has not been charged with
+	total, read uint64           // bytes of data in the first pass
+	compare     bool             // the other host may have some of the first pass
+	batch       []wire.DiskWrite // consecutive writes that it has not been asked about yet
+	unpaid      int              // bytes that the budget has not been charged with
 	unconfirmed uint64
 }
 
@@ -88,6 +94,7 @@ func (j *job) send(ctx context.Context) error {
 		return err
 	}
 	defer func() { j.setbacks.ended(s.read) }()
+	s.yielder = inflight.NewYielder(j.node.GuestWrites.Load)
 	return s.sendPasses(follower, images)
 }
 
@@ -123,6 +130,9 @@ func (s *stream) sendPasses(follower *storage.Follower, images []string) error {
 	for {
 		began, last := time.Now(), wait.IsClosed(s.finish)
 		epoch, err := follower.Pass(s.write)
+		if err == nil {
+			err = s.sendBatch()
+		}
 		if err != nil {
 			s.node.Storage.NoteError("", err)
 			return err
@@ -138,7 +148,7 @@ func (s *stream) sendPasses(follower *storage.Follower, images []string) error {
 			return err
 		}
 		took := time.Since(began)
-		s.compare = false
+		s.compare, s.yielder = false, nil
 		s.progress.Store(&apiv1.SeedProgress{Percent: 99, RemainingSeconds: int(took.Seconds())})
 		s.setState(s.pace.next(took))
 
@@ -151,13 +161,47 @@ func (s *stream) sendPasses(follower *storage.Follower, images []string) error {
 	}
 }
 
-// write sends one write of a pass.
+// write sends one write of a pass, or adds it to the next comparison.
 func (s *stream) write(w wire.DiskWrite) error {
 	s.stall.Reset(stallTimeout)
-	writes, err := s.missing(w)
+	if err := s.yielder.Yield(s.ctx, nil); err != nil { // The follower starts no reads meanwhile.
+		return err
+	}
+	if len(s.batch) > 0 && (w.Disk != s.batch[0].Disk || w.Offset+w.Length > s.batch[0].Offset+compareAtOnce) {
+		if err := s.sendBatch(); err != nil {
+			return err
+		}
+	}
+	if !s.compare || w.Data == nil && len(s.batch) == 0 {
+		return s.send([]wire.DiskWrite{w}, uint64(len(w.Data)))
+	}
+
+	if w.Data != nil {
+		w.Data = buffers.Clone(w.Data)
+	}
+	s.batch = append(s.batch, w)
+	return nil
+}
+
+// sendBatch sends the parts of the batch that the other host lacks.
+func (s *stream) sendBatch() error {
+	batch, read := s.batch, 0
+	if s.batch = nil; len(batch) == 0 {
+		return nil
+	}
+	for _, w := range batch {
+		read += len(w.Data)
+		defer buffers.Put(w.Data)
+	}
+	writes, err := s.missing(batch)
 	if err != nil {
 		return err
 	}
+	return s.send(writes, uint64(read))
+}
+
+// send sends writes, for which so many bytes were read.
+func (s *stream) send(writes []wire.DiskWrite, read uint64) error {
 	if err := s.wire.Disk(s.ctx, 0, writes); err != nil {
 		return err
 	}
@@ -171,27 +215,29 @@ func (s *stream) write(w wire.DiskWrite) error {
 		}
 	}
 	if s.pace == (pace{}) { // the first pass
-		s.advance(uint64(len(w.Data)))
+		s.advance(read)
 	}
 
-	s.unconfirmed += uint64(len(w.Data))
+	s.unconfirmed += read
 	if s.unconfirmed >= confirmEvery {
 		return s.confirm(noEpoch)
 	}
 	return nil
 }
 
-// missing returns the parts of a write that the other host lacks.
-func (s *stream) missing(w wire.DiskWrite) (writes []wire.DiskWrite, err error) {
-	if !s.compare || w.Data == nil {
-		return []wire.DiskWrite{w}, nil
+// missing returns the blocks of consecutive writes that the other host lacks.
+func (s *stream) missing(batch []wire.DiskWrite) (writes []wire.DiskWrite, err error) {
+	var blocks []wire.DiskWrite
+	q := wire.Sums{Disk: batch[0].Disk, Offset: batch[0].Offset}
+	for _, w := range batch {
+		for at := uint64(0); at < w.Length; at += wire.SumBlock {
+			block := wire.DiskWrite{Disk: w.Disk, Offset: w.Offset + at, Length: min(w.Length-at, wire.SumBlock)}
+			if w.Data != nil {
+				block.Data = w.Data[at:][:block.Length]
+			}
+			blocks, q.Sums = append(blocks, block), append(q.Sums, wire.SumOf(block.Data))
+		}
 	}
-	blocks := slices.Collect(slices.Chunk(w.Data, wire.SumBlock))
-	q := wire.Sums{Disk: w.Disk, Offset: w.Offset}
-	for _, block := range blocks {
-		q.Sums = append(q.Sums, wire.SumOf(block))
-	}
-
 	if err := s.wire.Sums(s.ctx, q); err != nil {
 		return nil, err
 	}
@@ -204,8 +250,8 @@ func (s *stream) missing(w wire.DiskWrite) (writes []wire.DiskWrite, err error) 
 	}
 
 	for i, block := range blocks {
-		if at := w.Offset + uint64(i)*wire.SumBlock; differ[i] {
-			writes = append(writes, wire.DiskWrite{Disk: w.Disk, Offset: at, Length: uint64(len(block)), Data: block})
+		if differ[i] {
+			writes = append(writes, block)
 		}
 	}
 	return writes, nil
