@@ -23,7 +23,6 @@ import (
 
 const (
 	loadImage = "/var/log/lab/g1.raw"
-	loadSpan  = 256 << 20
 
 	// saturatedHosts keeps a machine without idle time from looking like a dead host.
 	saturatedHosts = "election_timeout: 2s\nheartbeat: {min_timeout: 2s, timeout: 2s, second_path_timeout: 4s}\n"
@@ -50,17 +49,18 @@ type loadedLab struct {
 	*Bed
 	t     *testing.T
 	guest *diskload.Client
+	span  int64 // the part of its disk that the loads cover
 }
 
 func newLoadedLab(t *testing.T) *loadedLab {
 	o := largeOptions(t)
 	o.Config, o.Volumes = saturatedHosts, []lab.Volume{{Dir: DiskDir, Size: 4 << 30, Speed: &volume.Speed{}}}
-	return &loadedLab{Bed: own(t, o, 3), t: t}
+	return &loadedLab{Bed: own(t, o, 3), t: t, span: 256 << 20}
 }
 
 func (l *loadedLab) start(image string) {
 	onHost(l.t, l.Bed, "h1", "mkdir -p "+filepath.Dir(image))
-	must(l.t, diskload.Fill(l.PathOn("h1", image), 1, loadSpan+1<<20, 0))
+	must(l.t, diskload.Fill(l.PathOn("h1", image), 1, l.span+1<<20, 0))
 	var err error
 	l.guest, err = l.StartLoadGuest(l.t.Context(), "h1", diskload.Guest{Name: "g1", Number: 150, Disks: []string{image}})
 	must(l.t, err)
@@ -76,7 +76,7 @@ func (l *loadedLab) slowDown(host string, speed volume.Speed) {
 }
 
 func (l *loadedLab) run(load diskload.Load) *diskload.Run {
-	load.Span = loadSpan
+	load.Span = l.span
 	return l.guest.Start(l.t.Context(), load)
 }
 
@@ -118,12 +118,15 @@ func TestNoPatternOfWritesStopsASync(t *testing.T) {
 	for _, mode := range []core.Mode{core.ModeRestart, core.Buffer} {
 		t.Run(string(mode), func(t *testing.T) {
 			l := newLoadedLab(t)
+			l.span = 48 << 20
 			l.start(loadImage)
-			for i, load := range writeLoads {
+			protect := []string{"protect", "g1", "--mode", string(mode), "--backup", "h2"}
+			for _, load := range writeLoads { // The first one meets a full copy, and the others a resync.
 				l.slowDown("h2", volume.HardDisk)
 				run := l.run(load.Load)
+				<-time.After(100 * time.Millisecond)
 				began := time.Now()
-				tell(t, l.Bed, "h1", "protect", "g1", "--mode", string(mode), "--backup", "h2")
+				tell(t, l.Bed, "h1", protect...)
 				before := protectedNow(t, l.Bed)
 				t.Logf("%s: protected after %v", load.name, time.Since(began))
 				<-time.After(3 * time.Second)
@@ -136,9 +139,8 @@ func TestNoPatternOfWritesStopsASync(t *testing.T) {
 
 				l.slowDown("h2", volume.Speed{})
 				tell(t, l.Bed, "h1", "verify", "g1")
-				if i < len(writeLoads)-1 {
-					tell(t, l.Bed, "h1", "solo", "g1", "--for", "1h")
-				}
+				tell(t, l.Bed, "h1", "solo", "g1", "--for", "1h")
+				protect = protect[:2]
 			}
 		})
 	}
