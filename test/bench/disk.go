@@ -16,11 +16,11 @@ import (
 var diskSpeed = section{name: "disk", limit: 3 * time.Hour, run: measureDisk}
 
 // diskParts has the order of the run.
-var diskParts = []diskPart{fastLoads, slowLoads, backlog, fastCopies, slowCopies, memoryCopies}
+var diskParts = []diskPart{fastLoads, slowLoads, backlog, fastCopies, slowCopies, memoryCopies, fastDRBD, slowDRBD}
 
 var (
 	diskPartsFlag = flag.String("disk-parts", "",
-		"section disk: parts, separated by commas (default: all that need no emulated hosts): "+
+		"section disk: parts, separated by commas (default: all except those with DRBD): "+
 			strings.Join(diskPartNames(), ", "))
 	diskRowsFlag = flag.String("disk-rows", "",
 		"section disk: loads and copies, separated by commas (default: all): "+strings.Join(diskRowNames(), ", "))
@@ -30,7 +30,7 @@ var (
 	diskRounds = flag.Int("disk-rounds", 0,
 		"section disk: the least number of rounds (default: 1 to 3, depending on the part); 6 gives all intervals")
 	diskLoadTime = flag.Duration("disk-load-time", 750*time.Millisecond, "section disk: the duration of most loads")
-	backlogTime  = flag.Duration("disk-backlog-time", 15*time.Second,
+	backlogTime  = flag.Duration("disk-backlog-time", 10*time.Second,
 		"section disk: how long the heavy guest writes before the power fails")
 )
 
@@ -45,11 +45,13 @@ var (
 	diskUnprotected = diskVariant{name: "unprotected"}
 	diskMirror      = diskVariant{name: "mirror"}
 	diskMigrate     = diskVariant{name: "migrate"}
+	diskDRBD        = diskVariant{name: "drbd"}
 	diskRestart     = diskVariant{name: "restart", mode: restart}
 	diskBuffer      = diskVariant{name: "buffer", mode: buffer}
 
 	diskVariantNames = []string{
-		diskUnprotected.name, diskMirror.name, diskMigrate.name, diskRestart.name, diskBuffer.name, released.name,
+		diskUnprotected.name, diskMirror.name, diskMigrate.name, diskDRBD.name, diskRestart.name, diskBuffer.name,
+		released.name,
 	}
 )
 
@@ -99,7 +101,8 @@ func diskRowNames() (names []string) {
 }
 
 // selectDiskParts returns the parts that the flags leave, with only the selected rows and variants. Each of the
-// release's variants follows its counterpart.
+// release's variants follows its counterpart. A part whose hosts have their own kernels runs only if it is named, and
+// without the release.
 func selectDiskParts(partList, rowList, variantList string) (selected []diskPart, err error) {
 	parts, partErr := parseNames("part", partList, diskPartNames())
 	rows, rowErr := parseNames("row", rowList, diskRowNames())
@@ -110,6 +113,10 @@ func selectDiskParts(partList, rowList, variantList string) (selected []diskPart
 	has := func(list []string, name string) bool { return list == nil || slices.Contains(list, name) }
 
 	for _, part := range diskParts {
+		if part.storage.ownKernels && parts == nil {
+			continue
+		}
+		withRelease := has(variants, released.name) && !part.storage.ownKernels
 		all := part.rows
 		part.rows = nil
 		for _, row := range all {
@@ -119,7 +126,7 @@ func selectDiskParts(partList, rowList, variantList string) (selected []diskPart
 				if has(variants, v.name) {
 					row.variants = append(row.variants, v)
 				}
-				if has(variants, v.name) && v.mode != "" && has(variants, released.name) {
+				if has(variants, v.name) && v.mode != "" && withRelease {
 					row.variants = append(row.variants, v.inRelease())
 				}
 			}

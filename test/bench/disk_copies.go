@@ -35,7 +35,7 @@ const (
 )
 
 var fastCopies = diskPart{
-	name: "fast-copies", rounds: 2,
+	name: "fast-copies", rounds: 1,
 	how:  "the images are in memory, and the replicas on the machine's disk; CPU times are for each MiB",
 	rows: []diskRow{firstCopy(firstCopyRow, "the first copy of 2 GiB", fastImage)},
 }

@@ -50,6 +50,7 @@ const (
 type diskStorage struct {
 	slowImages, slowReplicas bool // each host has a slow volume for them
 	defaultTimeouts          bool // for a part that measures an outage
+	ownKernels               bool // the hosts have DRBD, and the part creates their devices
 }
 
 // diskLab is the cluster of one version of hamgr. Its slow volumes delay requests only within a call of at.
@@ -65,9 +66,6 @@ func newDiskLab(ctx context.Context, out, program string, storage diskStorage) (
 	o := testbed.Options{
 		Hosts: 3, Kind: lab.Stock, Out: out, Program: program, Progress: io.Discard, Config: unlimitedCopies,
 	}
-	if !storage.defaultTimeouts {
-		o.Config += patientCluster
-	}
 	var scripts []string
 	place := func(slow bool, dir, otherwise string) {
 		if slow {
@@ -76,8 +74,15 @@ func newDiskLab(ctx context.Context, out, program string, storage diskStorage) (
 			scripts = append(scripts, otherwise)
 		}
 	}
-	place(storage.slowImages, diskImages, imagesInMemory)
-	place(storage.slowReplicas, testbed.DiskDir, replicasOnMachine)
+	if storage.ownKernels {
+		o.Kind, o.DRBD = lab.UML, true
+	} else {
+		place(storage.slowImages, diskImages, imagesInMemory)
+		place(storage.slowReplicas, testbed.DiskDir, replicasOnMachine)
+		if !storage.defaultTimeouts {
+			o.Config += patientCluster
+		}
+	}
 
 	bed, err := testbed.Up(ctx, o)
 	if err != nil {
@@ -165,32 +170,35 @@ func (l *diskLab) guest(ctx context.Context, v diskVariant, purpose string, imag
 	if g := l.guests[v.name+purpose]; g != nil {
 		return g, nil
 	}
-	return l.startGuest(ctx, v, purpose, diskload.UsedMiB, images)
-}
-
-func (l *diskLab) startGuest(
-	ctx context.Context, v diskVariant, purpose string, memoryMiB uint, images []diskImage,
-) (g *diskGuest, err error) {
-	const firstNumber = 110
-	l.started++ // hamgr remembers earlier guests, so each has a new name.
-	g = &diskGuest{
-		guestOnHost: guestOnHost{l.Bed, diskPrimary, fmt.Sprintf("%s%d", purpose, l.started)},
-		lab:         l, variant: v, purpose: purpose,
-	}
+	g := l.newGuest(v, purpose)
 	for i, image := range images {
 		g.disks = append(g.disks, fmt.Sprintf("%s/%s-%s.raw", diskImages, g.name, diskload.Target(i)))
 		if err := diskload.Fill(g.image(i), image.extents, image.extent, image.hole); err != nil {
 			return nil, err
 		}
 	}
-	g.client, err = l.StartLoadGuest(ctx, diskPrimary, diskload.Guest{
-		Name: g.name, Number: firstNumber + l.started%100, Disks: g.disks, MemoryMiB: memoryMiB,
-	})
-	if err != nil {
-		return nil, err
+	return g, g.start(ctx, diskload.UsedMiB)
+}
+
+// newGuest returns a guest that has no disks yet, and is not running.
+func (l *diskLab) newGuest(v diskVariant, purpose string) *diskGuest {
+	l.started++ // hamgr remembers earlier guests, so each has a new name.
+	return &diskGuest{
+		guestOnHost: guestOnHost{l.Bed, diskPrimary, fmt.Sprintf("%s%d", purpose, l.started)},
+		lab:         l, variant: v, purpose: purpose,
 	}
-	l.guests[v.name+purpose] = g
-	return g, nil
+}
+
+// start boots the guest that newGuest has returned last.
+func (g *diskGuest) start(ctx context.Context, memoryMiB uint) (err error) {
+	const firstNumber = 110
+	g.client, err = g.StartLoadGuest(ctx, diskPrimary, diskload.Guest{
+		Name: g.name, Number: firstNumber + g.lab.started%100, Disks: g.disks, MemoryMiB: memoryMiB,
+	})
+	if err == nil {
+		g.lab.guests[g.variant.name+g.purpose] = g
+	}
+	return err
 }
 
 func (g *diskGuest) close() {
@@ -297,6 +305,17 @@ func (g *diskGuest) keptReplica(ctx context.Context) error {
 		}
 	}
 	return errLostReplica
+}
+
+// regainReplica returns the result of keptReplica as lost. After a loss, it waits for a new replica.
+func (g *diskGuest) regainReplica(ctx context.Context) (lost, err error) {
+	if lost = g.keptReplica(ctx); !errors.Is(lost, errLostReplica) {
+		return nil, lost
+	}
+	if err := g.awaitReplica(ctx); err != nil {
+		return nil, fmt.Errorf("after %q: %w", lost.Error(), err)
+	}
+	return lost, nil
 }
 
 // compare returns errWrongData unless a range of an idle guest's disk equals its copy.

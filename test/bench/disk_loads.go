@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -16,7 +15,7 @@ import (
 
 var (
 	fastLoads = loadDevices{size: 256 * mib}.part(diskPart{
-		name: "fast", rounds: 3,
+		name: "fast", rounds: 2,
 		how: "the images are in memory, and the replicas on the machine's disk; CPU times are for each request",
 	})
 	slowLoads = loadDevices{size: 128 * mib, speed: volume.SAN}.part(diskPart{
@@ -192,13 +191,9 @@ func (d loadDevices) turn(ctx context.Context, g *diskGuest, row diskLoad) (s sa
 		return nil, err
 	}
 
-	lost := g.keptReplica(ctx)
-	if errors.Is(lost, errLostReplica) {
-		if err := g.awaitReplica(ctx); err != nil {
-			return nil, fmt.Errorf("after %q: %w", lost.Error(), err)
-		}
-	} else if lost != nil {
-		return nil, lost
+	lost, err := g.regainReplica(ctx)
+	if err != nil {
+		return nil, err
 	}
 	wrong := errors.Join(checkWrites(result, g.image(load.Disk)), g.compare(ctx, load.Disk, load.Offset, load.Offset+load.Span))
 	if load.Disk == thinDisk {

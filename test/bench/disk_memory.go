@@ -19,7 +19,7 @@ import (
 const filledMiB = 2048
 
 var memoryCopies = diskPart{
-	name: "memory", rounds: 2, prepare: exposeLibvirt,
+	name: "memory", rounds: 1, prepare: exposeLibvirt,
 	how: "the time of hamgr protect or virsh migrate for an idle guest; CPU times are for each MiB",
 	rows: []diskRow{
 		memoryCopy("programs", "2 GiB of the files in a host's /usr", writePrograms),
@@ -44,8 +44,8 @@ func memoryCopy(name, how string, fill memoryFiller) diskRow {
 		name: name, how: how, variants: []diskVariant{diskMigrate, diskBuffer}, guarded: []metric{copyTime},
 		goals: []diskGoal{{metric: copyTime, variant: diskBuffer, peer: diskMigrate, target: AtMost(1.2)}},
 		measure: func(ctx context.Context, l *diskLab, v diskVariant) (sample, error) {
-			g, err := l.startGuest(ctx, v, "memory", diskload.UsedMiB+filledMiB, nil)
-			if err != nil {
+			g := l.newGuest(v, "memory")
+			if err := g.start(ctx, diskload.UsedMiB+filledMiB); err != nil {
 				return nil, err
 			}
 			s, err := g.timeMemoryCopy(ctx, fill)

@@ -212,6 +212,9 @@ func (d *diskResults) table(w io.Writer) {
 		}
 		return true
 	})
+	if len(columns) == 0 {
+		return
+	}
 	fmt.Fprintf(w, "\n%s: %s\n", d.part.name, d.part.how)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	names, units := "ROW\tVARIANT\t", "\t\t"

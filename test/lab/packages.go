@@ -20,6 +20,11 @@ func PrepareLVM(ctx context.Context, progress io.Writer) (Paths, error) {
 		"lvm2 libvirt-daemon-driver-storage-logical")
 }
 
+// PrepareDRBD is Prepare for hosts that also have DRBD's tools.
+func PrepareDRBD(ctx context.Context, progress io.Writer) (Paths, error) {
+	return prepareWith(ctx, progress, "drbd", "hosts with DRBD's tools, once (a few seconds)", "drbd-utils")
+}
+
 // PrepareAppliance is Prepare for hosts that also have a SIP phone, two routers and a file server, from which a test can
 // assemble a guest. The hosts do not start these programs.
 func PrepareAppliance(ctx context.Context, progress io.Writer) (Paths, error) {

@@ -25,6 +25,8 @@ func (o *Options) prepare(ctx context.Context) (lab.Paths, error) {
 		prepare = lab.PrepareCockpit
 	case o.LVM:
 		prepare = lab.PrepareLVM
+	case o.DRBD:
+		prepare = lab.PrepareDRBD
 	case o.Appliance:
 		prepare = lab.PrepareAppliance
 	case o.Empty:

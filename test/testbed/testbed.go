@@ -48,6 +48,7 @@ type Options struct {
 
 	Appliance bool // the hosts have baresip, BIRD, keepalived and Samba
 	Guestfs   bool // the hosts have libguestfs
+	DRBD      bool // the hosts have DRBD's tools, which need a kernel of their own
 
 	Volumes []lab.Volume // for each stock host; see Volumes
 
