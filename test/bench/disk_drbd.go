@@ -15,7 +15,7 @@ import (
 // hamgr more than it costs DRBD, because DRBD runs in the kernel. Only restart mode corresponds to what DRBD does.
 var (
 	fastDRBD = drbdPart("drbd-fast", "user-mode hosts with all disks in memory", 0)
-	slowDRBD = drbdPart("drbd-slow", "user-mode hosts whose devices delay each request by at least 5 ms", 5)
+	slowDRBD = drbdPart("drbd-slow", "user-mode hosts whose devices delay each request by 5 to 10 ms", 5)
 )
 
 const (

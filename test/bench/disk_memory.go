@@ -18,8 +18,10 @@ import (
 // filledMiB is the memory that the part memory fills with data.
 const filledMiB = 2048
 
+// memoryCopies needs more rounds than the other copies. On a virtual machine, a copy can be twice as fast if it happens
+// to get memory that was freed just before.
 var memoryCopies = diskPart{
-	name: "memory", rounds: 1, prepare: exposeLibvirt,
+	name: "memory", rounds: 3, prepare: exposeLibvirt,
 	how: "the time of hamgr protect or virsh migrate for an idle guest; CPU times are for each MiB",
 	rows: []diskRow{
 		memoryCopy("programs", "2 GiB of the files in a host's /usr", writePrograms),
