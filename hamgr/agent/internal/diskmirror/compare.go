@@ -11,8 +11,12 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// sumsAtOnce is the number of bytes that one checksum request covers.
-const sumsAtOnce = 16 << 20
+const (
+	// sumsAtOnce is the number of bytes that one checksum request covers.
+	sumsAtOnce = 16 << 20
+	// sumsAhead requests keep the backup host busy. The guest's writes reach it only after them.
+	sumsAhead = 2
+)
 
 // copyDifferent sends the blocks that differ from the backup host's older disks. If those are an exact image of the
 // moment unchanged, only the blocks that were written since then are read here.
@@ -79,7 +83,7 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 		if err != nil {
 			return err
 		}
-		if err := settle(1); err != nil {
+		if err := settle(sumsAhead); err != nil {
 			return err
 		}
 		progress(at)
@@ -87,8 +91,8 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 	return settle(0)
 }
 
-// sums returns the checksums of a range, which are valid once Mirror.reads has completed. It does not read blocks that QEMU knows to be empty, and with onlyDirty it
-// does not read unchanged blocks either.
+// sums returns the checksums of a range, which are valid once Mirror.reads has completed. It does not read blocks
+// that QEMU knows to be empty, and with onlyDirty it does not read unchanged blocks either.
 func (r *reader) sums(offset, length uint64, onlyDirty bool) ([]wire.Sum, error) {
 	r.stall.Reset(stallTimeout)
 	blocks, err := r.Blocks(offset, length, wire.SumBlock)
