@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -457,12 +458,22 @@ func (g *diskGuest) writeDuringSync(ctx context.Context, speed volume.Speed, loa
 		if err != nil {
 			return err
 		}
+		logBefore, err := g.DaemonLog(diskBackup)
+		if err != nil {
+			return err
+		}
+		syncing.Go(func() error { return g.protect(ctx) })
+		if !wait.Within(ctx, time.Minute, 10*time.Millisecond, func() bool { // The checks before the copy read too.
+			log, err := g.DaemonLog(diskBackup)
+			return err == nil && strings.Contains(log[len(logBefore):], " resync=full")
+		}) {
+			return errors.New("the backup host has not accepted the first copy")
+		}
 		// The guest only writes, so the device's reads show the progress of the copy.
 		start, err := device.BytesRead()
 		if err != nil {
 			return err
 		}
-		syncing.Go(func() error { return g.protect(ctx) })
 		first, err := awaitReads(ctx, device, start+4*mib, time.Minute)
 		if err != nil || first < start+4*mib {
 			return errors.Join(err, errors.New("the first copy has not started"))
