@@ -104,6 +104,7 @@ func job(t *testing.T, d device, took time.Duration, y *Yielder) (requests int) 
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); requests++ {
 		check.Must(t, y.Yield(t.Context(), p.Wait))
 		check.Must(t, p.Go(func() error { return d.serve(took) }, nil))
+		synctest.Wait() // The request reaches the device before the next one can overtake it.
 	}
 	check.Must(t, p.Wait())
 	return requests
@@ -127,7 +128,7 @@ func TestDepthFollowsTheDevice(t *testing.T) {
 				queued <- time.Since(began)
 			})
 			got, want := job(t, d, c.took, nil), min(c.parallel, Depth)*int(time.Minute/c.took)
-			if wait := <-queued; got < want*95/100 || wait > c.maxQueued {
+			if wait := check.Receive(t, queued, "the wait of the other request"); got < want*95/100 || wait > c.maxQueued {
 				t.Errorf("%s: got %d requests and a queue of %v, want %d and at most %v", c.name, got, wait, want, c.maxQueued)
 			}
 		})
@@ -147,7 +148,8 @@ func TestJobRestsOnlyAsMuchAsTheGuestsNeed(t *testing.T) {
 		{"an idle guest", 32, time.Hour, 0, 0.98},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			const guestTakes, jobTakes = 4 * time.Millisecond, 7 * time.Millisecond
+			// With the odd nanosecond, the guest and the job never act at the same instant, and so in a random order.
+			const guestTakes, jobTakes = 4*time.Millisecond + 1, 7 * time.Millisecond
 			d := make(device, c.parallel)
 			ctx, stop := context.WithCancel(t.Context())
 			var requests atomic.Uint64
@@ -161,6 +163,7 @@ func TestJobRestsOnlyAsMuchAsTheGuestsNeed(t *testing.T) {
 					}
 				}
 			}()
+			synctest.Wait()
 
 			failed := func() uint64 { return 0 }
 			own := job(t, d, jobTakes, NewYielder(failed, requests.Load))
