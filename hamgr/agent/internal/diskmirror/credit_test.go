@@ -112,7 +112,7 @@ func TestWriteWithoutCreditEndsItsEpoch(t *testing.T) {
 					_ = q.put(wire.DiskWrite{Length: 4096, Data: megabyte[:4096]})
 				}
 			}()
-			<-q.full
+			check.Receive(t, q.full, "the epoch is full")
 			wantWait(t, "the end of the epoch", time.Since(began), want)
 		})
 	}

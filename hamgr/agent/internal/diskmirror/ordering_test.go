@@ -195,6 +195,14 @@ func newRacingDisks(seed uint64) (now, older *racingDisk) {
 	return now, older
 }
 
+// keepWriting writes to one lane until the session ends. Each write takes a place in writers, which has one for each lane.
+func (d *racingDisk) keepWriting(ctx context.Context, q *queue, writers chan struct{}, lane int) {
+	for err := error(nil); err == nil && ctx.Err() == nil; <-writers {
+		writers <- struct{}{}
+		err = d.write(&target{queue: q}, lane, cap(writers))
+	}
+}
+
 // raceSync runs a sync and three epochs while the guest writes. It returns false if a failed read has ended the sync.
 func raceSync(t *testing.T, kind string, disk, older *racingDisk) (committed bool) {
 	disks, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: racingSize}})
@@ -221,12 +229,7 @@ func raceSync(t *testing.T, kind string, disk, older *racingDisk) (committed boo
 	const lanes = 4
 	writers := make(chan struct{}, lanes) // A checkpoint takes all places, and so waits for the writes in flight.
 	for lane := range lanes {
-		running.Go(func() {
-			for err := error(nil); err == nil && ctx.Err() == nil; <-writers {
-				writers <- struct{}{}
-				err = disk.write(&target{queue: m.queue}, lane, lanes)
-			}
-		})
+		running.Go(func() { disk.keepWriting(ctx, m.queue, writers, lane) })
 	}
 
 	r := &reader{export: disk, stall: time.NewTimer(time.Hour), mirror: m, size: racingSize}
@@ -241,14 +244,16 @@ func raceSync(t *testing.T, kind string, disk, older *racingDisk) (committed boo
 	}
 
 	for epoch, c := uint64(1), wire.NewCheckpoint(); epoch <= 3; epoch++ {
+		m.LiftLimit()
 		for range lanes {
-			writers <- struct{}{}
+			check.Send(t, writers, struct{}{}, "a write ends")
 		}
 		want := slices.Clone(disk.data)
 		c.Reset(epoch)
 		c.DiskWrites, err = m.queue.endEpoch()
+		m.RestoreLimit()
 		for range lanes {
-			<-writers
+			check.Receive(t, writers, "a place is freed")
 		}
 		check.Must(t, errors.Join(err, m.queue.sent(epoch), m.session.Sender.End(ctx, c)))
 		_, err = m.session.Sender.WaitCommit(ctx)
