@@ -51,22 +51,42 @@ const (
 	// epoch ends.
 	maxUncommitted = 160 << 20
 
-	// The backup host may have to wait for its device during these writes, so they count as larger ones.
-	partialWeight, holeWeight = 16 << 10, 128 << 10
+	// The backup host may have to wait for its device during a hole, so that counts as a larger write.
+	holeWeight = 128 << 10
+
+	// It may also have to read the rest of a page that is written in part. The device may be slow and shared with other
+	// guests, so such writes weigh the most at first, and again after a commit that has taken longer than slowReads.
+	minPartialWeight, maxPartialWeight = 16 << 10, 256 << 10
+	slowReads                          = time.Second
 )
 
-// weight returns what a write adds to the size of its epoch. The first epoch has no limit, and reports its true size.
-func weight(epoch uint64, w wire.DiskWrite) int {
+func isPartial(w wire.DiskWrite) bool {
 	const page = 4 << 10
+	return w.Data != nil && (w.Offset|w.Length)%page != 0
+}
+
+// weight returns what a write adds to the size of its epoch. The first epoch has no limit, and reports its true size.
+func (s *epochSize) weight(epoch uint64, w wire.DiskWrite) int {
 	switch {
 	case epoch == 1:
 		return len(w.Data)
 	case w.Data == nil: // Freeing blocks takes far less time than writing them.
 		return holeWeight + int(w.Length/64)
-	case (w.Offset|w.Length)%page != 0:
-		return max(len(w.Data), partialWeight)
+	case isPartial(w):
+		return max(len(w.Data), maxPartialWeight>>s.trust)
 	}
 	return len(w.Data)
+}
+
+// adjustPartial records that the commit of so many partial writes has taken a certain time.
+func (s *epochSize) adjustPartial(writes int, took time.Duration) {
+	switch weight := maxPartialWeight >> s.trust; {
+	case writes == 0:
+	case took > slowReads:
+		s.trust = 0
+	case took < slowReads/2 && 2*writes*weight >= s.least && weight > minPartialWeight:
+		s.trust++
+	}
 }
 
 // epochSize is how much a guest may write before its epoch ends early. It follows the speed of the commits.
@@ -74,6 +94,7 @@ type epochSize struct {
 	bytes, least int
 	target       time.Duration // how long the commit of a full epoch should take, beyond the round trip
 	roundTrip    time.Duration // the shortest commit so far
+	trust        int           // how often maxPartialWeight has been halved
 }
 
 var (

@@ -110,8 +110,8 @@ func TestEpochLimitsEveryKindOfWrite(t *testing.T) {
 		want  uint64
 	}{
 		{"pages", wire.DiskWrite{Length: 4096, Data: megabyte[:4096]}, 4096},
-		{"sectors", wire.DiskWrite{Length: 512, Data: megabyte[:512]}, 1024},
-		{"misaligned pages", wire.DiskWrite{Offset: 512, Length: 4096, Data: megabyte[:4096]}, 1024},
+		{"sectors", wire.DiskWrite{Length: 512, Data: megabyte[:512]}, 64},
+		{"misaligned pages", wire.DiskWrite{Offset: 512, Length: 4096, Data: megabyte[:4096]}, 64},
 		{"small holes", wire.DiskWrite{Length: 4096}, 128},
 		{"large holes", wire.DiskWrite{Length: 32 << 20}, 26},
 	} {
@@ -169,7 +169,7 @@ func TestWritesAreGatheredUntilThereIsAReasonToSend(t *testing.T) {
 			check.Must(t, q.put(wire.DiskWrite{Length: 512, Data: megabyte[:512]}))
 			synctest.Wait()
 			c.then(q)
-			if got := (<-sent).Sub(began); got != c.want {
+			if got := check.Receive(t, sent, "the write is sent").Sub(began); got != c.want {
 				t.Errorf("%s: got the write sent after %v, want %v", name, got, c.want)
 			}
 		})
@@ -198,4 +198,44 @@ func TestOnlyCheckpointsLiftTheLimit(t *testing.T) {
 			t.Errorf("%s: got %d and then %d, want %d and then 0", mode, got, m.queue.lifted, want)
 		}
 	}
+}
+
+// Many guests may share a slow device, and each of these writes may need a read there.
+func TestEpochsTakeMorePartialWritesWhileTheirCommitsAreFast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1e9)
+		q := to.queue
+		q.epochs = diskEpochs
+		q.epochs.target = 0 // The size in bytes stays the same.
+		commit := func(took time.Duration) {
+			epoch := q.open().epoch
+			_, err := q.endEpoch()
+			check.Must(t, err)
+			<-time.After(took)
+			q.committed(epoch)
+		}
+		commit(0)
+		for i, c := range []struct {
+			want int
+			took time.Duration
+		}{
+			{8, time.Millisecond}, {16, slowReads / 2}, {16, time.Millisecond}, {32, time.Millisecond}, {64, time.Millisecond},
+			{128, time.Millisecond}, {128, slowReads}, {128, slowReads + 1}, {8, time.Millisecond},
+		} {
+			got := 0
+			for ; q.open().bytes < diskEpochs.bytes; got++ {
+				check.Must(t, q.put(wire.DiskWrite{Length: 512, Data: make([]byte, 512)}))
+			}
+			if commit(c.took); got != c.want {
+				t.Errorf("epoch %d: got %d writes, want %d", i, got, c.want)
+			}
+		}
+
+		check.Must(t, q.put(wire.DiskWrite{Length: 512, Data: make([]byte, 512)}))
+		commit(time.Millisecond)
+		check.Must(t, q.put(wire.DiskWrite{Length: 4096, Data: make([]byte, 4096)}))
+		if commit(2 * slowReads); q.epochs.trust != 1 {
+			t.Errorf("got a trust of %d after commits that say nothing about reads, want 1", q.epochs.trust)
+		}
+	})
 }

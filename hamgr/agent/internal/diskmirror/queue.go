@@ -135,10 +135,11 @@ func (q *queue) add(disk int, bulk bool, next func() wire.DiskWrite) error {
 
 		w, open := next(), &q.batches[len(q.batches)-1]
 		open.writes = append(open.writes, w)
-		q.tail.add(open.epoch, w)
+		weight := q.epochs.weight(open.epoch, w)
+		q.tail.add(open.epoch, w, weight)
 		q.credit.of(disk).admitted.Add(w)
 		open.count++
-		open.bytes += weight(open.epoch, w)
+		open.bytes += weight
 		q.queued += len(w.Data)
 		q.load.Bytes += uint64(len(w.Data))
 		if len(open.writes) == 1 { // run may wait for it

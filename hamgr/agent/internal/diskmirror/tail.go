@@ -27,7 +27,7 @@ func (t *tail) bytes() (n int) {
 }
 
 // add records a write, unless it belongs to the first epoch, which contains the whole disks.
-func (t *tail) add(epoch uint64, w wire.DiskWrite) {
+func (t *tail) add(epoch uint64, w wire.DiskWrite, weight int) {
 	if epoch == 1 {
 		return
 	}
@@ -35,20 +35,26 @@ func (t *tail) add(epoch uint64, w wire.DiskWrite) {
 		t.batches = append(t.batches, batch{epoch: epoch})
 	}
 	last := &t.batches[len(t.batches)-1]
-	last.writes, last.bytes = append(last.writes, w), last.bytes+weight(epoch, w)
+	last.writes, last.bytes = append(last.writes, w), last.bytes+weight
 }
 
 // committed forgets the writes of an epoch that the backup has acknowledged.
 func (q *queue) committed(epoch uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	before := q.tail.bytes()
+	before, partial := q.tail.bytes(), 0
 	q.tail.committed = epoch
 	for len(q.tail.batches) > 0 && q.tail.batches[0].epoch <= epoch {
+		for _, w := range q.tail.batches[0].writes {
+			if isPartial(w) {
+				partial++
+			}
+		}
 		recycle(q.tail.batches[0].writes)
 		q.tail.batches = slices.Delete(q.tail.batches, 0, 1)
 	}
 	q.epochs.adjust(before-q.tail.bytes(), time.Since(q.tail.closed))
+	q.epochs.adjustPartial(partial, time.Since(q.tail.closed))
 	if q.batches[len(q.batches)-1].bytes >= q.epochs.bytes {
 		wait.Notify(q.full)
 	}
