@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,7 +94,7 @@ func TestLastPassIsBounded(t *testing.T) {
 	for hold, want := range map[time.Duration]time.Duration{0: time.Second + pacing.MaxDelay, lastPassInputHold: pacing.MaxDelay} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, core.Buffer)
-			p := lastPass{limit: f.limit, input: f.input}
+			p := lastPass{limit: f.limit, input: f.input, disks: &liftCounter{}}
 			p.running()
 			check.Must(t, wait.Sleep(f.link.ctx, time.Minute)) // libvirt is down early in the copy.
 			p.approaching()
@@ -117,11 +118,36 @@ func TestLastPassIsBounded(t *testing.T) {
 	}
 }
 
+type liftCounter struct{ atomic.Int32 }
+
+func (c *liftCounter) LiftLimit()    { c.Add(1) }
+func (c *liftCounter) RestoreLimit() { c.Add(-1) }
+
+func TestWritesNeedNoCreditWhileQEMUPausesTheGuest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, lifts := newFixture(t, core.Buffer), &liftCounter{}
+		p := lastPass{limit: f.limit, input: f.input, disks: lifts}
+		for i, step := range []struct {
+			do    func()
+			after time.Duration
+			want  int32
+		}{
+			{p.running, time.Second, 0}, {p.approaching, 2 * unconfirmed, 1}, {p.running, unconfirmed / 2, 0},
+			{p.running, 2 * unconfirmed, 1}, {func() { p.end() }, time.Second, 0},
+		} {
+			step.do()
+			if <-time.After(step.after); lifts.Load() != step.want {
+				t.Errorf("step %d: got %d lifts, want %d", i, lifts.Load(), step.want)
+			}
+		}
+	})
+}
+
 // A large guest needs further passes, which can take seconds. Its clients must be served meanwhile.
 func TestInputFlowsDuringFurtherPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, core.Buffer)
-		p := lastPass{limit: f.limit, input: f.input}
+		p := lastPass{limit: f.limit, input: f.input, disks: &liftCounter{}}
 		p.holdInput()
 		for i, step := range []struct {
 			after          time.Duration

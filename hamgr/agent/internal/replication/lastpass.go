@@ -11,6 +11,9 @@ const (
 	lastPassInputHold = 2500 * time.Millisecond
 	// furtherPasses is how long a guest must run on after the first pass to show that the last one is not imminent.
 	furtherPasses = 100 * time.Millisecond
+
+	// unconfirmed is how long QEMU may be silent before the guest counts as being paused.
+	unconfirmed = 250 * time.Millisecond
 )
 
 // lastPass prepares for the end of the initial copy, for which the guest is paused. It holds the incoming packets that
@@ -20,10 +23,18 @@ type lastPass struct {
 	mu          sync.Mutex // guards the fields below
 	limit       *delayLimit
 	input       *inputCopies
-	possible    bool      // see approaching
-	seenRunning time.Time // zero until QEMU has first confirmed that the guest runs
-	inputHeld   time.Time // until then, even a running guest receives nothing
-	needless    time.Time // a guest that still runs then gets its input again; zero during the first pass
+	disks       writeLimit
+	silence     *time.Timer // lifts the limit of the disks; nil until a pause is possible
+	possible    bool        // see approaching
+	seenRunning time.Time   // zero until QEMU has first confirmed that the guest runs
+	inputHeld   time.Time   // until then, even a running guest receives nothing
+	needless    time.Time   // a guest that still runs then gets its input again; zero during the first pass
+}
+
+// writeLimit is the part of diskmirror.Mirror that lastPass uses.
+type writeLimit interface {
+	LiftLimit()
+	RestoreLimit()
 }
 
 // progress is called regularly during the copy. sentOnce means that the first pass is complete.
@@ -45,6 +56,9 @@ func (p *lastPass) running() {
 		p.inputHeld = time.Time{}
 		p.input.resumer()()
 	}
+	if p.possible {
+		p.watchSilence()
+	}
 	if p.possible && p.seenRunning.After(p.inputHeld) {
 		p.limit.begin()
 		p.limit.enforce()
@@ -58,9 +72,25 @@ func (p *lastPass) approaching() {
 	defer p.mu.Unlock()
 	if !p.possible {
 		p.possible = true
+		p.watchSilence()
 		p.limit.begin()
 		p.limit.enforce()
 	}
+}
+
+// watchSilence lifts the limit of the disks unless it is called again soon. QEMU pauses a guest only when all of its
+// writes are complete, so they must not wait for credit then. The caller holds mu.
+func (p *lastPass) watchSilence() {
+	p.stopWatching()
+	p.silence = time.AfterFunc(unconfirmed, p.disks.LiftLimit)
+}
+
+// stopWatching undoes watchSilence. The caller holds mu.
+func (p *lastPass) stopWatching() {
+	if p.silence != nil && !p.silence.Stop() {
+		p.disks.RestoreLimit()
+	}
+	p.silence = nil
 }
 
 // holdInput holds incoming packets, because the guest is about to be paused.
@@ -76,6 +106,7 @@ func (p *lastPass) end() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.limit.end()
+	p.stopWatching()
 	if !p.possible || p.seenRunning.IsZero() {
 		return 0
 	}
