@@ -26,6 +26,10 @@ const (
 	// stallCheck is how long a flush runs before the device is asked whether it is stalled.
 	stallCheck = 250 * time.Millisecond
 
+	// longStall is when a stalled device stops limiting its guests. Until then it keeps the speed that it has shown, or
+	// a pause of two seconds would leave a backlog of minutes.
+	longStall = 10 * time.Second
+
 	// maxInitialWrites limits a grant before the first commit. Those writes are applied as they arrive, so the ones that
 	// have to wait for the device would pile up in the connection.
 	maxInitialWrites = 512
@@ -90,8 +94,8 @@ type pacer struct {
 // their backlog until its context ends. Call it before the first write, and close the disks only after run has returned.
 //
 // run flushes the disks when that is due, and calls grant whenever the writer's credit has changed. It returns after
-// an error of grant. stalled reports whether the device with an image has stopped working. Such a device limits
-// nothing, because slowing the guest would not help it.
+// an error of grant. stalled reports whether the device with an image has stopped working. After longStall,
+// such a device limits nothing, because slowing the guest would not help it.
 func (d *Disks) Pace(stalled func(path string) bool) (run func(ctx context.Context, grant func([]wire.Grant) error)) {
 	p := &pacer{
 		d: d, stalled: stalled, changed: make(chan struct{}, 1),
@@ -161,7 +165,7 @@ func (p *pacer) step(now time.Time) (grants []wire.Grant, next time.Duration) {
 			account.Excuse(now)
 		}
 
-		granted, tight := p.grant(i, now, stalled)
+		granted, tight := p.grant(i, now, stalled && took >= longStall)
 		grants = append(grants, granted)
 		switch {
 		case tight:

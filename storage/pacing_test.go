@@ -18,16 +18,15 @@ var overlayDisk = wire.Disk{Target: "vda", Size: 40 * mib, Backing: &wire.Image{
 
 // paced is the primary's view of a paced replica.
 type paced struct {
-	latest  atomic.Pointer[wire.Grant]
-	stalled atomic.Bool
-	stop    func()
+	latest atomic.Pointer[wire.Grant]
+	stop   func()
 }
 
 // pace paces a replica until the test ends, and returns after the first grant.
 func pace(t *testing.T, d *Disks) *paced {
 	p, run := &paced{}, sync.WaitGroup{}
 	ctx, cancel := context.WithCancel(t.Context())
-	start := d.Pace(func(path string) bool { return path == d.Path(0) && p.stalled.Load() })
+	start := d.Pace(func(string) bool { return false })
 	run.Go(func() {
 		start(ctx, func(grants []wire.Grant) error { p.latest.Store(&grants[0]); return nil })
 	})
@@ -77,21 +76,32 @@ func TestBacklogIsFlushedAndReturnsItsCredit(t *testing.T) {
 	}
 }
 
-func TestCreditEndsWithTheBacklogUnlessTheDeviceIsStalled(t *testing.T) {
-	f := newFaulty(t, overlayDisk, mib)
-	p := pace(t, f.Disks)
+func TestCreditEndsWithTheBacklogUnlessTheDeviceStaysStalled(t *testing.T) {
+	f, stalled := newFaulty(t, overlayDisk, mib), false
+	run := f.Pace(func(path string) bool { return path == f.Path(0) && stalled })
+	defer run(t.Context(), func([]wire.Grant) error { return errors.New("the connection has ended") })
 	f.syncing.Lock() // The flush of an overlay waits for this.
 	resume := sync.OnceFunc(f.syncing.Unlock)
 	defer resume()
 
 	f.scatter(2, 1000)
-	p.await(t, "the credit ends", func(g wire.Grant) bool {
-		return g.Guest.Writes > 1000 && g.Guest.Writes < 1030 && g.Bulk.Writes < 1000
-	})
-	p.stalled.Store(true)
-	p.await(t, "the limit is lifted", func(g wire.Grant) bool { return g.Guest.Writes > 1<<40 && g.Bulk.Writes < 1000 })
+	began := time.Now()
+	wantGrant := func(when string, after time.Duration, least, most uint64) {
+		t.Helper()
+		if got, _ := f.pacer.step(began.Add(after)); got[0].Guest.Writes < least || got[0].Guest.Writes > most {
+			t.Errorf("%s: got %+v, want %d to %d writes", when, got[0], least, most)
+		}
+	}
+	wantGrant("with a full backlog", 0, 1000, 1000)
+	wantGrant("during a slow flush", longStall/4, 1001, 1030)
+	stalled = true
+	wantGrant("during a short stall", longStall/2, 1001, 1030)
+	wantGrant("during a long stall", longStall, unlimited, 2*unlimited)
+	stalled = false
+	wantGrant("when the device works again", longStall, 1000, 1030)
 	resume()
-	p.await(t, "the limit returns", func(g wire.Grant) bool { return g.Guest.Writes < 1<<40 && g.Bulk.Writes > 1000 })
+	f.pacer.flushes.Wait()
+	wantGrant("after the flush", longStall, 1200, 1<<40)
 }
 
 func TestFailedFlushOfTheBacklogFailsTheCopy(t *testing.T) {

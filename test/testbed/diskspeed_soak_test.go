@@ -228,3 +228,74 @@ func TestStatusNamesTheBottleneck(t *testing.T) {
 	must(t, err)
 	l.wantSameReplica(before)
 }
+
+// addGuests starts and protects further load guests, and returns them after h2 has got a hard disk.
+func (l *loadedLab) addGuests(n int) (guests []*diskload.Client) {
+	for i := range n {
+		name := fmt.Sprint("g", i+2)
+		image := filepath.Join(filepath.Dir(loadImage), name+".raw")
+		must(l.t, diskload.Fill(l.PathOn("h1", image), 1, l.span+1<<20, 0))
+		g, err := l.StartLoadGuest(l.t.Context(), "h1", diskload.Guest{Name: name, Number: byte(151 + i), Disks: []string{image}})
+		must(l.t, err)
+		l.t.Cleanup(func() { g.Close() })
+		tell(l.t, l.Bed, "h1", "protect", name, "--mode", "restart", "--backup", "h2")
+		guests = append(guests, g)
+	}
+	l.slowDown("h2", volume.HardDisk)
+	return guests
+}
+
+// wantShortBacklog flushes h2's device, as a failover would.
+func (l *loadedLab) wantShortBacklog() {
+	l.t.Helper()
+	began := time.Now()
+	onHost(l.t, l.Bed, "h2", "sync -f "+DiskDir)
+	if took := time.Since(began); took > 8*time.Second {
+		l.t.Errorf("got a backlog of %v, want a few seconds", took)
+	}
+	if events := order(l.t, l.Bed, "h3", "events"); strings.Contains(events, "could not wait") {
+		l.t.Errorf("a replica was given up:\n%s", events)
+	}
+}
+
+func TestBusyGuestsShareAHardDisk(t *testing.T) {
+	l := newLoadedLab(t)
+	l.span = 48 << 20
+	l.start(loadImage)
+	guests := l.addGuests(7)
+	defer l.slowDown("h2", volume.Speed{})
+	var runs []*diskload.Run
+	for _, g := range guests { // Each sector needs a read on h2.
+		runs = append(runs, g.Start(t.Context(), diskload.Load{Span: l.span, Size: 512, Depth: 64, PingEvery: time.Second}))
+	}
+	<-time.After(15 * time.Second)
+
+	// QEMU has to complete all of this guest's writes before it can pause it.
+	runs = append(runs, l.run(diskload.Load{Depth: 64}))
+	tell(t, l.Bed, "h1", "protect", "g1", "--mode", "buffer", "--backup", "h2")
+	for _, run := range runs {
+		r, err := run.Stop()
+		must(t, err)
+		t.Logf("%.0f writes a second", r.PerSecond())
+	}
+	l.wantShortBacklog()
+}
+
+func TestShortStallLeavesAShortBacklog(t *testing.T) {
+	l := newLoadedLab(t)
+	l.start(loadImage)
+	tell(t, l.Bed, "h1", "protect", "g1", "--mode", "restart", "--backup", "h2")
+	l.slowDown("h2", volume.HardDisk)
+	run := l.run(diskload.Load{Depth: 32})
+	<-time.After(8 * time.Second)
+
+	device, err := l.Host("h2").Volume(DiskDir)
+	must(t, err)
+	must(t, device.SetSpeed(volume.Speed{Latency: 2 * time.Second, Parallel: 1}))
+	<-time.After(time.Second)
+	must(t, device.SetSpeed(volume.HardDisk))
+	<-time.After(5 * time.Second)
+	_, err = run.Stop()
+	must(t, err)
+	l.wantShortBacklog()
+}

@@ -17,7 +17,7 @@ const (
 	// Limit is the time in which a device should be able to flush the writes of all its accounts.
 	Limit = 2 * time.Second
 
-	// minShare is the number of extents that each account may hold, however many there are.
+	// minShare is the number of extents that each account may hold, unless that is more than twice its share.
 	minShare = 64
 
 	// An account that has no other credit may still write at slowShare of its part of the device's speed, so that its
@@ -161,7 +161,7 @@ func (d *Device) seconds(speed Load) (total float64) {
 	return total
 }
 
-// share returns the seconds of backlog that the account may hold, out of a part of Limit. Accounts that need less than
+// share returns the account's fair share of a part of Limit, in seconds of backlog. Accounts that need less than
 // an equal share keep what they need, and the others divide the rest equally.
 func (a *Account) share(speed Load, part float64) float64 {
 	for level := 0.0; ; {
@@ -177,10 +177,15 @@ func (a *Account) share(speed Load, part float64) float64 {
 			}
 		}
 		if rest/sharers <= level*1.01 {
-			return max(level, rest/sharers, part*minShare/speed.Extents)
+			return max(level, rest/sharers)
 		}
 		level = rest / sharers
 	}
+}
+
+// room returns the seconds of backlog that an account with a share of a part of Limit may hold.
+func room(share float64, speed Load, part float64) float64 {
+	return max(share, min(2*share, part*minShare/speed.Extents))
 }
 
 // Credit says how much more an account may write. Its loads are negative if the account is overdrawn.
@@ -196,7 +201,7 @@ func (a *Account) Credit(now time.Time) Credit {
 	defer a.device.mu.Unlock()
 	speed := a.device.speed(now)
 	own, share := a.load().seconds(speed), a.share(speed, 1)
-	guest, bulk, rate := share-own, a.share(speed, 0.5)-own, slowShare*share/Limit.Seconds()
+	guest, bulk, rate := room(share, speed, 1)-own, room(a.share(speed, 0.5), speed, 0.5)-own, slowShare*share/Limit.Seconds()
 	if a.starved {
 		a.slow = max(a.slow, -rate*slowDebt.Seconds()) + rate*now.Sub(a.slowAt).Seconds()
 		a.slow = min(a.slow, rate*slowBurst.Seconds())
@@ -221,7 +226,7 @@ func (a *Account) BeginFlush(now time.Time) bool {
 		return false
 	}
 	speed, age := d.speed(now), now.Sub(a.dirty.since)
-	large := a.dirty.seconds(speed) >= a.share(speed, 1)/3 // The flush should end before the credit does.
+	large := a.dirty.seconds(speed) >= room(a.share(speed, 1), speed, 1)/3 // The flush should end before the credit does.
 	busy := a.dirty.seconds(slowest) >= Limit.Seconds()/4
 	if !large && (!busy || age < busyAge) && age < idleAge {
 		return false

@@ -210,6 +210,26 @@ func TestManyHeavyWritersShareOneLimit(t *testing.T) {
 	}
 }
 
+func TestManyDisksShareAHardDisk(t *testing.T) {
+	for _, c := range []struct{ disks, iops int }{{20, 250}, {10, 120}} {
+		var guests []*guest
+		for range c.disks {
+			guests = append(guests, &guest{rate: 100, size: 4096})
+		}
+		s := newSite(disk{speed: Load{float64(c.iops), 150e6}, latency: 10 * time.Millisecond}, guests...)
+		if s.run(20 * time.Second); s.longest > 3*Limit {
+			t.Errorf("%+v: got a backlog of %v, want at most %v", c, s.longest, 3*Limit)
+		}
+		written := 0
+		for _, g := range guests {
+			written += g.written
+		}
+		if written < 20*c.iops*8/10 {
+			t.Errorf("%+v: got %d writes, want a busy device", c, written)
+		}
+	}
+}
+
 // What a stream or a discard has proved says nothing about random writes.
 func TestSpeedOfOnePatternDoesNotCountForAnother(t *testing.T) {
 	g := &guest{rate: 25_000, size: 4096, sequential: true}
