@@ -249,3 +249,57 @@ func TestPausesAfterEachBurstAreNotReported(t *testing.T) {
 		}
 	}
 }
+
+// A guest of 1 GiB keeps rewriting 100 MiB, which is within its budget of 128 MiB.
+func TestOneBurstDoesNotThrottleAGuestWithinItsBudgetForGood(t *testing.T) {
+	for name, burst := range map[string]int{"control": 1, "a burst of 160 MiB": 160} {
+		t.Run(name, func(t *testing.T) {
+			m := newBudgetModel(1 << 30)
+			m.epoch(200*time.Millisecond, 3000e6, burst)
+			var paused time.Duration
+			for began := m.now; m.now.Sub(began) < time.Hour; {
+				if m.epoch(25*time.Millisecond, 1500e6, 100) {
+					paused += m.transfer
+				}
+			}
+			if paused > time.Minute {
+				t.Errorf("the guest was paused for %v of the next hour", paused.Round(time.Minute))
+			}
+		})
+	}
+}
+
+// The guest goes through random phases, while its neighbours' syncs and bursts delay its commits. A twin without a budget
+// shows the pauses that the link causes.
+func TestBudgetThrottlesAGuestOnlyWhileItExceedsIt(t *testing.T) {
+	const budget, phase = 128, time.Minute
+	for seed := range uint64(100) {
+		random, m, twin := rand.New(rand.NewPCG(seed, 0)), newBudgetModel(8*budget<<20), newBudgetModel(0)
+		twin.flow.budget = 0
+		var recovery time.Duration
+		for range 8 {
+			mib, dirty := 1+random.IntN(budget*95/100), 1e6*float64(1+random.IntN(3000))
+			if seed%3 > 0 && random.IntN(3) == 0 {
+				mib = budget + 1 + random.IntN(budget)
+			}
+			latency := time.Duration(random.IntN(40)) * time.Millisecond
+			pauses := func(m *budgetModel) (paused time.Duration) {
+				m.latency = latency
+				for began := m.now; m.now.Sub(began) < phase; {
+					if m.epoch(25*time.Millisecond, dirty, mib) && m.now.Sub(began) > recovery {
+						paused += m.transfer
+					}
+				}
+				return paused
+			}
+
+			got, want := pauses(m), pauses(twin)
+			if recovery = 0; mib > budget {
+				recovery = 8 * probeInterval
+			} else if got > want+time.Second {
+				t.Fatalf("seed %d: a guest with %d MiB at %.0f MB/s was paused for %v, and for %v without a budget",
+					seed, mib, dirty/1e6, got, want)
+			}
+		}
+	}
+}

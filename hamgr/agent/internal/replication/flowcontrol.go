@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/pacing"
@@ -17,8 +18,8 @@ import (
 // two limits assume that the next pages will not compress.
 //
 // A checkpoint also has to fit into the memory that the backup host has counted for it. Epochs are shortened to keep it
-// within that budget. Once a checkpoint has exceeded it, the guest also stays paused if a commit alone would let it do
-// so again, and its epochs grow only gradually. The first checkpoint of a burst borrows the host's free memory
+// within that budget. Once a checkpoint has exceeded it, epochs grow only gradually, and the guest stays paused for as
+// long as a commit alone would let it do so again. The first checkpoint of a burst borrows the host's free memory
 // (storage.Replica.BorrowFrom).
 //
 // Short slices do not show whether a guest only rewrites the same pages, and would need no throttling. So a probe
@@ -52,8 +53,9 @@ const (
 	quietCheckpoints = 3
 	// probeInterval is the time from the start of throttling, or from the end of a probe, to the next probe.
 	probeInterval = 5 * time.Second
-	// A probe aims at checkpoints that take probeAim of the budget or of throttleAbove, and ends at probeEnd.
-	probeAim, probeEnd = 3.0 / 4, 2.0 / 3
+	// A probe aims at checkpoints that take probeAim of throttleAbove, and ends at probeEnd. budgetAim and budgetEnd
+	// are the same for the budget, all of which a guest may use.
+	probeAim, probeEnd, budgetAim, budgetEnd = 3.0 / 4, 2.0 / 3, 0.995, 0.99
 )
 
 // flowControl decides when a guest is throttled.
@@ -61,11 +63,16 @@ type flowControl struct {
 	budget   int           // the size that checkpoints should stay below, in bytes; 0 if there is none
 	longest  time.Duration // the longest epoch that the budget allows; 0 if the guest is far below it
 	exceeded bool          // a checkpoint has exceeded the budget since the guest was last far below it
+	calm     bool          // it has not been paused for a probeInterval, so that excess no longer pauses it
+	paused   time.Time     // when it last stayed paused, or exceeded the budget
 	quiet    int           // how many checkpoints in a row have been far below the budget
 	took     time.Duration // the transfer time of the last checkpoint
 
 	probing bool      // the slice of this epoch belongs to a probe
 	probed  time.Time // when the guest last ran without a slice, or a probe ended
+	// changed has the bytes per second of the last checkpoints. A probe goes by the highest, because the guest may have
+	// had little CPU time in the others.
+	changed [quietCheckpoints]float64
 
 	diskBytes int // the disk writes that are committed with the last checkpoint, and so take a part of its time
 
@@ -83,15 +90,18 @@ func checkpointBudget(memory uint64) int { return int(storage.StageAllowance(mem
 // affordable returns how long the guest may run for its next checkpoint to take half of the budget, which leaves room
 // for its rate to vary. It returns 0 if the last checkpoints were too small to matter.
 func (f *flowControl) affordable(bytes int, ran time.Duration) (longest time.Duration) {
-	if f.nearsBudget(bytes) {
-		aim := 0.5
-		if f.probing {
-			aim = probeAim
-		}
+	if f.slice > 0 && !f.exceeded && bytes <= f.budget { // The link throttles this guest, and the budget must not add to that.
+		return 0
+	}
+	if f.nearsBudget(bytes) || f.probing && f.exceeded {
 		if bytes > f.budget {
 			ran = f.busyTime(bytes, ran)
 		}
-		longest = max(time.Duration(float64(ran)*aim*float64(f.budget)/float64(bytes)), minSlice)
+		aim, rate := 0.5, float64(bytes)/ran.Seconds()
+		if f.probing {
+			aim, rate = budgetAim, max(rate, slices.Max(f.changed[:]), 1)
+		}
+		longest = max(timeFor(int(aim*float64(f.budget)), rate), minSlice)
 	}
 	if grown := time.Duration(float64(f.longest) * epochGrowth); f.exceeded && grown < gradualUpTo {
 		return min(cmp.Or(longest, grown), grown)
@@ -109,7 +119,7 @@ func (f *flowControl) outgrowsBudget(bytes int, ran, transfer time.Duration) boo
 		return false
 	}
 	longest := f.affordable(bytes, ran)
-	return (f.exceeded || bytes > f.budget) && longest > 0 && transfer > longest
+	return (f.exceeded && !f.calm || bytes > f.budget) && longest > 0 && transfer > longest
 }
 
 // transferTime estimates how long pages take to reach the backup host.
@@ -182,7 +192,13 @@ func (f *flowControl) committed(now time.Time, bytes int, ran, transfer time.Dur
 	sliced := f.slice > 0
 	overBudget := f.nearsBudget(bytes) && f.outgrowsBudget(bytes, ran, transfer)
 	f.advanceProbe(now, bytes, transfer, held)
+	if held || bytes > f.budget {
+		f.paused, f.exceeded = now, f.exceeded && !f.calm
+	}
+	f.calm = now.Sub(f.paused) > probeInterval
 	f.slice, f.longest, f.took = 0, f.affordable(bytes, ran), transfer
+	copy(f.changed[1:], f.changed[:])
+	f.changed[0] = float64(bytes) / ran.Seconds()
 	f.exceeded = f.longest > 0 && (f.exceeded || bytes > f.budget)
 	if f.quiet++; f.nearsBudget(bytes) {
 		f.quiet = 0
@@ -210,7 +226,7 @@ func (f *flowControl) advanceProbe(now time.Time, bytes int, transfer time.Durat
 		f.exceeded = false
 	}
 	nearLimit := float64(transfer) >= probeEnd*float64(throttleAbove) ||
-		f.budget > 0 && float64(bytes) >= probeEnd*float64(f.budget)
+		f.budget > 0 && float64(bytes) >= budgetEnd*float64(f.budget)
 	if f.slice == 0 || f.probing && nearLimit {
 		f.probed = now
 	}
