@@ -23,13 +23,16 @@ func (r *Replica) Reserve(ctx context.Context) error {
 			length := min(reserveStep, b.Size-done)
 			err := r.allocate(block, done, length)
 			done += length
-			r.reserved(length)
 			return done == b.Size, err
 		})
 		if err != nil {
 			return err
 		}
 	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.stage.lender.forget(r.images...)
 	return nil
 }
 

@@ -247,7 +247,8 @@ func (r *Replica) Discard() error {
 	images, staged := r.images, r.stage
 	r.frozen, r.images, r.stage = ^uint64(0), nil, stage{}
 	r.mu.Unlock()
-	staged.close()
+	staged.keep(0)
+	staged.lender.forget(images...)
 	for _, f := range images { // The last close frees the memory, which takes seconds for a large guest.
 		f.Close()
 	}

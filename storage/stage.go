@@ -1,12 +1,17 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // ErrTooLarge means that the host cannot spare the memory to stage a checkpoint. The last commit is not affected.
@@ -22,6 +27,9 @@ const (
 	// Every replica may stage smallStage bytes, because an eighth of a small guest's memory would throttle its ordinary
 	// work. A larger stage leaves hostReserve bytes of the host's memory free.
 	smallStage, hostReserve = 32 << 20, 64 << 20
+
+	// recallTime limits the wait for the loans of other replicas.
+	recallTime = time.Second
 )
 
 // stage is a checkpoint on its way in. Its memory is outside the Go heap, where the garbage collector would reserve as
@@ -38,9 +46,8 @@ type stage struct {
 	size  uint64 // the capacity of all chunks
 	share uint64 // an eighth of the guest's memory, which limits the chunks that are kept for reuse
 
-	lender     *Lender // nil: loans have no limit
-	allowance  uint64  // the size that needs no loan
-	unreserved uint64  // the part of the guest's memory that Replica.Reserve has yet to allocate
+	lender    *Lender // nil: loans have no limit
+	allowance uint64  // the size that needs no loan
 }
 
 // StageAllowance returns how much memory admission counts for the checkpoints of a guest, beside the guest's own.
@@ -51,7 +58,9 @@ type Lender struct {
 	// Free returns the host's free memory in bytes.
 	Free func() (uint64, error)
 
-	unreserved atomic.Uint64 // the sum of stage.unreserved
+	unreserved sync.Map     // the size of each *image that may not be allocated completely
+	borrowers  atomic.Int32 // the stages that exceed their allowance
+	entitled   atomic.Int32 // the stages that wait for memory within their allowance
 }
 
 // BorrowFrom limits the memory in which checkpoints are staged, and must precede Reserve. A replica may use its
@@ -59,41 +68,40 @@ type Lender struct {
 // free memory, so one replica gets at most half of it, and the next one half of the remainder.
 //
 // Admission does not set the allowances aside, so a large stage does not get its own if the host is about to run out
-// of memory.
+// of memory. The borrowers then have to give theirs up.
 func (r *Replica) BorrowFrom(l *Lender) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s, counted := &r.stage, uint64(0)
 	for i, b := range r.layout.Blocks {
-		s.unreserved += b.Size
 		if !r.images[i].huge { // Admission counts nothing for huge pages, so such a guest borrows instead.
 			counted += b.Size
+			l.unreserved.Store(r.images[i], b.Size)
 		}
 	}
 	s.lender, s.allowance = l, StageAllowance(counted)
 	s.share = min(s.share, s.allowance)
-	l.unreserved.Add(s.unreserved)
 }
 
-// reserved records that Reserve has allocated a part of the guest's memory.
-func (r *Replica) reserved(bytes uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.stage.release(bytes)
-}
-
-// release tells the lender that it need no longer set aside a part of the guest's memory.
-func (s *stage) release(bytes uint64) {
-	if bytes = min(bytes, s.unreserved); bytes > 0 {
-		s.unreserved -= bytes
-		s.lender.unreserved.Add(-bytes)
+// promised returns the memory that the replicas have yet to allocate. It asks the files, because the first copy
+// allocates pages as well as Reserve.
+func (l *Lender) promised() (bytes uint64) {
+	for i, size := range l.unreserved.Range {
+		var stat unix.Stat_t
+		if control(i.(*image).backing, "stat", func(fd int) error { return unix.Fstat(fd, &stat) }) == nil {
+			bytes += size.(uint64) - min(size.(uint64), uint64(stat.Blocks)*statBlock)
+		}
 	}
+	return bytes
 }
 
-// close frees all chunks, and gives up the replica's claim to memory.
-func (s *stage) close() {
-	s.release(s.unreserved)
-	s.keep(0)
+// forget ends the promise for images that are allocated or closed. l may be nil.
+func (l *Lender) forget(images ...*image) {
+	for _, i := range images {
+		if l != nil {
+			l.unreserved.Delete(i)
+		}
+	}
 }
 
 func (s *stage) reset(epoch uint64) {
@@ -115,18 +123,39 @@ func (s *stage) add(records []byte) error {
 	return nil
 }
 
-// fits reports whether the host can spare the memory for a stage of this size. A failed measurement of the free memory
-// is no reason to give up the replica.
+// fits reports whether the host can spare the memory for a stage of this size. A stage within its allowance waits for
+// the loans of others, which end with their commits, or when they next try to grow.
 func (s *stage) fits(size uint64) bool {
-	if size <= smallStage || s.lender == nil {
+	l := s.lender
+	switch {
+	case size <= smallStage || l == nil:
+		return true
+	case size > s.allowance:
+		return l.entitled.Load() == 0 && l.has(max(hostReserve, size-s.allowance)+l.promised())
+	case l.has(hostReserve):
 		return true
 	}
-	need := uint64(hostReserve)
-	if size > s.allowance {
-		need = max(need, size-s.allowance) + s.lender.unreserved.Load()
+
+	l.entitled.Add(1)
+	defer l.entitled.Add(-1)
+	wait.Within(context.Background(), recallTime, recallTime/500, func() bool {
+		return l.borrowers.Load() == 0 || l.has(hostReserve)
+	})
+	return l.has(hostReserve)
+}
+
+// has reports whether so much memory is free. A failed measurement is no reason to give up a replica.
+func (l *Lender) has(bytes uint64) bool {
+	free, err := l.Free()
+	return err != nil || bytes <= free
+}
+
+// resize records a new size.
+func (s *stage) resize(size uint64) {
+	if borrowed, borrows := s.size > s.allowance, size > s.allowance; s.lender != nil && borrows != borrowed {
+		s.lender.borrowers.Add(map[bool]int32{true: 1, false: -1}[borrows])
 	}
-	free, err := s.lender.Free()
-	return err != nil || need <= free
+	s.size = size
 }
 
 // grow allocates a chunk.
@@ -139,7 +168,8 @@ func (s *stage) grow(bytes int) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrTooLarge, err)
 	}
-	s.chunks, s.size = append(s.chunks, chunk), size
+	s.chunks = append(s.chunks, chunk)
+	s.resize(size)
 	return nil
 }
 
@@ -158,6 +188,7 @@ func (s *stage) keep(size uint64) {
 		last := len(s.chunks) - 1
 		chunk := s.chunks[last]
 		_ = unix.Munmap(chunk[:cap(chunk)]) // It fails only for memory that Mmap has not returned.
-		s.chunks, s.size = slices.Delete(s.chunks, last, last+1), s.size-uint64(cap(chunk))
+		s.chunks = slices.Delete(s.chunks, last, last+1)
+		s.resize(s.size - uint64(cap(chunk)))
 	}
 }

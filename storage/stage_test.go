@@ -5,8 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"math/rand/v2"
 	"runtime"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -140,8 +144,11 @@ func TestLoanLeavesTheMemoryOfOtherGuests(t *testing.T) {
 	wantLoan("after a replica has gone", nil)
 
 	check.Must(t, errors.Join(r.Discard(), other.Discard()))
-	if got := l.unreserved.Load(); got != 0 {
-		t.Errorf("got %d unreserved bytes without replicas, want none", got)
+	for range l.unreserved.Range {
+		t.Error("got an unreserved image without replicas, want none")
+	}
+	if got := l.borrowers.Load(); got != 0 {
+		t.Errorf("got %d borrowers without replicas, want none", got)
 	}
 }
 
@@ -232,5 +239,162 @@ func TestMemoryThatTheKernelRefusesMakesACheckpointTooLarge(t *testing.T) {
 	var s stage
 	if err := s.grow(math.MaxInt); !errors.Is(err, ErrTooLarge) || s.size > 0 {
 		t.Errorf("got %v and a stage of %d bytes, want ErrTooLarge and an empty one", err, s.size)
+	}
+}
+
+// The first copy of a guest's memory allocates it faster than Reserve, which yields to it. The host's free memory
+// already lacks these pages, so the lender must not set them aside again.
+func TestLoanBesideAFirstCopyCountsItsMemoryOnce(t *testing.T) {
+	const memory, spare, perFrame = 256 * mib, 128 * mib, 15
+	for name, reserved := range map[string]bool{"control": true, "at the end of the first copy": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ram := tmpfsFile(t, 1)
+				l := &Lender{Free: func() (uint64, error) {
+					var stat unix.Stat_t
+					err := unix.Fstat(int(ram.Fd()), &stat)
+					return memory + spare - uint64(stat.Blocks)*statBlock, err
+				}}
+				neighbour, syncing := borrower(t, l), openInMemory(t, ram, memory)
+				syncing.BorrowFrom(l)
+				reserving := inBackground(func() error { time.Sleep(time.Microsecond); return syncing.Reserve(t.Context()) })
+
+				page := bytes.Repeat([]byte{1}, wire.PageSize)
+				var frame []byte
+				for at := uint64(0); at < memory; at += wire.PageSize {
+					frame = append(binary.BigEndian.AppendUint64(append(frame, make([]byte, 8)...), at), page...)
+					if len(frame) > perFrame*wire.PageSize || at+wire.PageSize == memory {
+						check.Must(t, syncing.WritePages(frame))
+						time.Sleep(time.Duration(len(frame)) * time.Second / 290e6) // A link of 2.5 Gbit/s.
+						frame = frame[:0]
+					}
+				}
+				if reserved {
+					time.Sleep(time.Minute)
+				}
+
+				free, _ := l.Free()
+				if err := commitRepeated(neighbour, smallStage+mib, 1); err != nil {
+					t.Errorf("got %v for a loan of 1 MiB, with %d MiB free and %d MiB set aside that are already allocated",
+						err, free>>20, l.promised()>>20)
+				}
+				check.Must(t, <-reserving)
+			})
+		})
+	}
+}
+
+// QEMU has allocated huge pages before the replica exists, and they never come from the host's free memory.
+func TestHugePagesAreNotSetAsideFromTheFreeMemory(t *testing.T) {
+	for name, reserved := range map[string]bool{"control": true, "before Reserve has passed": false} {
+		t.Run(name, func(t *testing.T) {
+			r := openInMemory(t, tmpfsFile(t, 1), 256*mib)
+			r.images[0].huge = true
+			r.BorrowFrom(&Lender{Free: func() (uint64, error) { return 256 * mib, nil }})
+			if reserved {
+				check.Must(t, r.Reserve(t.Context()))
+			}
+			if err := commitRepeated(r, smallStage+mib, 1); err != nil {
+				t.Errorf("got %v for a loan of 1 MiB, with 256 MiB free", err)
+			}
+		})
+	}
+}
+
+// lendingHost is a host whose free memory follows its replicas' stages and images.
+type lendingHost struct {
+	Lender
+	mu       sync.Mutex
+	free     int64
+	lowest   int64
+	refused  int // loans
+	borrowed int
+}
+
+func (h *lendingHost) take(bytes int64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.free -= bytes
+	h.lowest = min(h.lowest, h.free)
+}
+
+// stage receives a checkpoint at about 1 GB/s, and reports whether the host has had the memory for it.
+func (h *lendingHost) stage(s *stage, size uint64) bool {
+	defer func() {
+		h.take(-int64(s.size))
+		s.resize(0)
+	}()
+	for s.size < size {
+		if !s.fits(s.size + 4*mib) {
+			return false
+		}
+		s.resize(s.size + 4*mib)
+		h.take(4 * mib)
+		time.Sleep(4 * time.Millisecond)
+	}
+	time.Sleep(20 * time.Millisecond)
+	return true
+}
+
+// sync allocates a new replica's memory, partly by its first copy and partly by Reserve, and later frees it.
+func (h *lendingHost) sync(t *testing.T, size uint64) {
+	ram := tmpfsFile(t, 1)
+	r := openInMemory(t, ram, size)
+	r.BorrowFrom(&h.Lender)
+	for at := uint64(0); at < size; at += 4 * mib {
+		check.Must(t, unix.Fallocate(int(ram.Fd()), 0, int64(at), 4*mib))
+		h.take(4 * mib)
+		time.Sleep(40 * time.Millisecond)
+	}
+	check.Must(t, errors.Join(r.Reserve(t.Context()), r.Discard(), ram.Close()))
+	h.take(-int64(size))
+}
+
+// The host has just enough memory for all allowances and one sync. Some guests exceed theirs in bursts.
+func TestGuestWithinItsAllowanceNeverLosesItsReplica(t *testing.T) {
+	const guests, allowance, syncing = 6, 256 * mib, 32 * mib
+	for seed := range uint64(10) {
+		synctest.Test(t, func(t *testing.T) {
+			h := &lendingHost{free: guests*allowance + syncing + hostReserve}
+			h.Free = func() (uint64, error) {
+				h.mu.Lock()
+				defer h.mu.Unlock()
+				return uint64(max(h.free, 0)), nil
+			}
+			var all sync.WaitGroup
+			all.Go(func() {
+				for range 4 {
+					time.Sleep(3 * time.Second)
+					h.sync(t, syncing)
+				}
+			})
+			for guest := range uint64(guests) {
+				random, s := rand.New(rand.NewPCG(seed, guest)), &stage{lender: &h.Lender, allowance: allowance}
+				all.Go(func() {
+					for range 60 {
+						time.Sleep(time.Duration(random.IntN(50)) * time.Millisecond)
+						size := uint64(allowance - random.IntN(16)*4*mib)
+						if guest < 2 && random.IntN(2) == 0 {
+							size = allowance + uint64(1+random.IntN(200))*4*mib
+						}
+						fitted := h.stage(s, size)
+						h.mu.Lock()
+						switch {
+						case size <= allowance && !fitted:
+							t.Errorf("seed %d: guest %d has lost its replica within its allowance", seed, guest)
+						case !fitted:
+							h.refused++
+						case size > allowance:
+							h.borrowed++
+						}
+						h.mu.Unlock()
+					}
+				})
+			}
+			all.Wait()
+			if h.lowest < 0 || h.refused == 0 || h.borrowed == 0 {
+				t.Errorf("seed %d: got %d loans, %d refusals and %d MiB at least", seed, h.borrowed, h.refused, h.lowest>>20)
+			}
+		})
 	}
 }
