@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -30,8 +28,7 @@ const noBoot = "none"
 func (i *Info) checkVersions(mark note) {
 	changed := i.note.Changed || mark.Changed // i.note may be the base of the mark.
 	i.touched, i.versions = changed, map[string]imageVersion{}
-	var times stamp
-	oldest := int64(math.MaxInt64)
+	times, oldest := stamp{}, int64(math.MaxInt64)
 	for _, path := range i.Files {
 		ofCommit := filepath.Ext(path) == ".raw" || IsStagingOverlay(path) && i.note.Later != ""
 		if !ofCommit || poolOf(path) == "" || i.isObsolete(path) {
@@ -44,21 +41,16 @@ func (i *Info) checkVersions(mark note) {
 			i.State, i.Err, i.Until = Unknown, err, time.Time{}
 			return
 		}
-		times.Files, times.Sum = times.Files+1, times.Sum+modified
-		oldest = min(oldest, modified)
+		times, oldest = stamp{times.Files + 1, times.Sum + modified}, min(oldest, modified)
 	}
 
-	if !mark.Versioned && !i.note.Sealed { // The flush record is older than the commit.
-		i.touched = changed || times != i.note.Stamp
-		if !i.Altered && times.isBefore(i.note.Stamp) {
+	if then := i.note.Stamp; !mark.Versioned && !i.note.Sealed { // The flush record is older than the commit.
+		i.touched = changed || times != then
+		// A cut to whole seconds explains less than a second for each file.
+		if !i.Altered && then.Files > 0 && times.Files == then.Files && then.Sum-times.Sum >= int64(then.Files)*int64(time.Second) {
 			i.setAltered("an image in a pool", oldest)
 		}
 	}
-}
-
-// isBefore reports whether the times of the same files have gone back by more than a cut to whole seconds explains.
-func (s stamp) isBefore(recorded stamp) bool {
-	return s.Files > 0 && s.Files == recorded.Files && recorded.Sum-s.Sum >= int64(s.Files)*int64(time.Second)
 }
 
 // setAltered makes a copy that can be booted Unclean, and no newer than the modification time of its altered image.
@@ -105,16 +97,6 @@ func (i *Info) checkVersion(path string, versioned bool) (modified int64, err er
 		i.versions[filepath.Base(path)] = then
 	}
 	return now.Modified, err
-}
-
-// versionOf returns all that a file itself says about its version, so there are no samples.
-func versionOf(image *os.File) (v imageVersion, err error) {
-	var stat unix.Stat_t
-	if err := control(image, "stat", func(fd int) error { return unix.Fstat(fd, &stat) }); err != nil {
-		return v, err
-	}
-	v.Count, err = readCount(image)
-	return v.withStat(stat), err
 }
 
 // isAltered reports whether an image does not seem to have its recorded version, or a later one.

@@ -91,3 +91,8 @@ func ForgetSeed(dir string) error {
 	}
 	return withdrawClaims(dir)
 }
+
+// Doubt returns nil.
+//
+// Deprecated: The time of an open image is no evidence of a restore. Check detects one by its data.
+func (d *Disks) Doubt() (resolve func()) { return nil }

@@ -35,9 +35,9 @@ type diskFile struct {
 	name       string                       // in the copy's directory
 	version    atomic.Pointer[imageVersion] // as of the beginning or the end of the last change
 	rolledBack atomic.Bool
-	wentBack   atomic.Bool  // its time has; see Disks.Doubt
 	changing   bool         // guarded by Disks.mu
 	samples    samples      // guarded by Disks.mu
+	held       samples      // earlier ones, until they are compared; likewise
 	recorded   imageVersion // in the mark; guarded by Disks.marking
 }
 

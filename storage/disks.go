@@ -64,7 +64,8 @@ type Disks struct {
 	hasData        bool       // a part of the initial copy is in the files
 	keepUnfinished bool       // see KeepUnfinished
 
-	doubts, resolved uint64 // how many have arisen, and how many of those were verified; see Doubt
+	needsChecksums bool // the next resync does; see Resume.Last
+	handedOver     bool // a guest may be writing to the files
 }
 
 // diskEpoch is what the guest has written in one epoch.
@@ -362,7 +363,10 @@ func (d *Disks) Freeze(uint64) error {
 	if d.merging() && !d.merge() {
 		return fmt.Errorf("storage: %s: %w", d.dir, errMergePaused)
 	}
-	return d.Check()
+	d.compareSamplesBriefly()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.check()
 }
 
 func (d *Disks) end() {
@@ -375,6 +379,7 @@ func (d *Disks) end() {
 
 // Close closes the files. It removes a replica that never had a commit, unless KeepUnfinished applies.
 func (d *Disks) Close() error {
+	d.compareSamples()
 	defer d.lockBoth()()
 	// This is the last chance to record a write-back error. Check reports it.
 	if errors.Is(d.check(), errUnmounted) {

@@ -1,22 +1,36 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // Check returns a *FailedError if a write or flush has failed, including a write-back that the kernel did in the
-// background, or if a file was deleted, replaced, truncated or rolled back. It does not wait for the device.
+// background, or if a file was deleted, replaced, truncated, rolled back or restored. Call it regularly, because
+// it detects a restore by the writes since its last call.
 func (d *Disks) Check() error {
+	d.compareSamples()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.check()
 }
 
-// check is Check for a caller that holds d.mu. It fails the copy if it finds a problem.
+// compareSamplesBriefly is for a failover, which must not wait for a stalled device.
+func (d *Disks) compareSamplesBriefly() {
+	ctx, cancel := context.WithTimeout(context.Background(), 250*time.Millisecond)
+	defer cancel()
+	_, _, _ = wait.Call(ctx, func() (any, error) { d.compareSamples(); return nil, nil })
+}
+
+// check is the part of Check that does not wait for the device. The caller holds d.mu. It fails the copy if it
+// finds a problem.
 func (d *Disks) check() error {
 	d.noteEviction()
 	if d.broken != nil {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -17,11 +18,10 @@ import (
 )
 
 // An image can return to an older state without its metadata, when its file system is rolled back or a backup is
-// restored. Its times cannot prove that, because backup programs set them too. There are two kinds of proof:
+// restored. Its times cannot prove that, because clocks and backup programs set them back too. There are two kinds of proof:
 //
 //   - Each image counts hamgr's changes in an extended attribute, which a snapshot or a complete backup takes along.
-//   - A restore that ignores attributes shows in the checksums of the last writes. An unexpected time only says when to
-//     read them.
+//   - A restore that ignores attributes shows in the checksums of the last writes.
 //
 // rollback.go applies these rules to an open image, and altered.go to a closed one in a pool.
 
@@ -32,7 +32,7 @@ const (
 	// The mark itself has to fit into a sector.
 	versionAttribute = "user.hamgr."
 	// maxSample limits the bytes of a write that its sample covers.
-	maxSample = 64 << 10
+	maxSample = 4 << 10
 )
 
 // imageVersion describes an image as hamgr has left it. Its binary encoding is stored, so fields can only be appended.
@@ -55,14 +55,12 @@ type sample struct {
 }
 
 // without returns the samples that a write leaves true.
-func (s samples) without(w wire.DiskWrite) (rest samples) {
-	kept := rest[:0]
-	for _, old := range s {
-		if old.Offset+uint64(old.Length) <= w.Offset || old.Offset >= w.Offset+w.Length {
-			kept = append(kept, old)
-		}
+func (s samples) without(w wire.DiskWrite) samples {
+	overlaps := func(old sample) bool {
+		return old.Offset < w.Offset+w.Length && w.Offset < old.Offset+uint64(old.Length)
 	}
-	return rest
+	_ = slices.DeleteFunc(s[:], overlaps) // It zeroes the entries that become unused.
+	return s
 }
 
 // with adds the sample of a completed write. Zeroes are left out, because an older image is likely to have them too.
@@ -78,20 +76,22 @@ func (s samples) with(w wire.DiskWrite) samples {
 func (s samples) differFrom(image io.ReaderAt) (bool, error) {
 	for _, want := range s {
 		sum := crc32.NewIEEE()
-		if _, err := io.Copy(sum, io.NewSectionReader(image, int64(want.Offset), int64(want.Length))); err != nil {
-			return false, err
-		}
-		if sum.Sum32() != want.Sum {
-			return true, nil
+		_, err := io.Copy(sum, io.NewSectionReader(image, int64(want.Offset), int64(want.Length)))
+		if err != nil || sum.Sum32() != want.Sum {
+			return err == nil, err
 		}
 	}
 	return false, nil
 }
 
-// withStat returns v with the inode and the times of a file.
-func (v imageVersion) withStat(stat unix.Stat_t) imageVersion {
-	v.Inode, v.Modified, v.Changed = stat.Ino, stat.Mtim.Nano(), stat.Ctim.Nano()
-	return v
+// versionOf returns all that a file itself says about its version, so there are no samples.
+func versionOf(image *os.File) (v imageVersion, err error) {
+	var stat unix.Stat_t
+	if err := control(image, "stat", func(fd int) error { return unix.Fstat(fd, &stat) }); err != nil {
+		return v, err
+	}
+	count, err := readCount(image)
+	return imageVersion{Count: count, Inode: stat.Ino, Modified: stat.Mtim.Nano(), Changed: stat.Ctim.Nano()}, err
 }
 
 // SameTime reports whether a file still has a recorded modification time, both in nanoseconds. Programs that copy a
@@ -115,9 +115,7 @@ func readCount(image *os.File) (count uint64, err error) {
 	err = control(image, "read", func(fd int) error {
 		var text [20]byte
 		n, err := unix.Fgetxattr(fd, countAttribute, text[:])
-		if err == nil {
-			count, _ = strconv.ParseUint(string(text[:n]), 10, 64) // Any other text is no count.
-		}
+		count, _ = strconv.ParseUint(string(text[:max(n, 0)]), 10, 64) // Any other text is no count.
 		return err
 	})
 	if isAbsent(err) {
@@ -130,10 +128,9 @@ func readCount(image *os.File) (count uint64, err error) {
 func readVersion(path string) (v imageVersion, found bool, err error) {
 	dir, name := filepath.Split(path)
 	value := make([]byte, 256)
-	if _, err := unix.Getxattr(dir+replicaMark, versionAttribute+name, value); err != nil {
-		if isAbsent(err) {
-			return v, false, nil
-		}
+	if _, err := unix.Getxattr(dir+replicaMark, versionAttribute+name, value); isAbsent(err) {
+		return v, false, nil
+	} else if err != nil {
 		return v, false, &os.PathError{Op: "read", Path: dir + replicaMark, Err: err}
 	}
 	_, err = binary.Decode(value, be, &v)
@@ -146,20 +143,18 @@ func (f *diskFile) recordVersion(mark *os.File) error {
 	if f.pool == "" {
 		return nil
 	}
-	v := f.currentVersion()
-	if v == f.recorded {
+	v, _ := versionOf(f.File) // Without its times, the next resync compares checksums.
+	known := f.version.Load()
+	if v.Count, v.Samples = known.Count, known.Samples; v == f.recorded {
 		return nil
 	}
 	value, _ := binary.Append(nil, be, v) // Its size is fixed.
-	err := control(mark, "record a version in", func(fd int) error {
-		if unix.Fsetxattr(fd, versionAttribute+f.name, bytes.TrimRight(value, "\x00"), 0) != nil {
-			return unix.Fremovexattr(fd, versionAttribute+f.name)
+	return control(mark, "record a version in", func(fd int) error {
+		if unix.Fsetxattr(fd, versionAttribute+f.name, bytes.TrimRight(value, "\x00"), 0) == nil {
+			f.recorded = v
+		} else if err := unix.Fremovexattr(fd, versionAttribute+f.name); !isAbsent(err) {
+			return err
 		}
-		f.recorded = v
 		return nil
 	})
-	if isAbsent(err) {
-		return nil
-	}
-	return err
 }

@@ -56,9 +56,9 @@ func (d *Disks) catchUpMark() error {
 	return nil
 }
 
-// dated returns n with the time of the last commit, and with any doubt about the images. The caller holds d.mu.
+// dated returns n with the time of the last commit. The caller holds d.mu.
 func (d *Disks) dated(n note) note {
-	n.Changed = d.inDoubt() || n.Changed
+	n.Changed = d.needsChecksums || n.Changed
 	if !d.until.IsZero() {
 		n.Until = d.until.UnixNano()
 	}
@@ -78,11 +78,11 @@ func (n note) writeWithVersions(mark *os.File, files []*diskFile) error {
 }
 
 // recordTimes accounts for the times that hamgr has given the images in pools since the last mark, for example by
-// reserving space, and for doubts. It needs no flush, because a wrong time costs only the bitmap resync. The caller
+// reserving space. It needs no flush, because a wrong time costs only the bitmap resync. The caller
 // holds d.mu.
 func (d *Disks) recordTimes() error {
 	intact := d.broken == nil || IsUnmounted(d.broken)
-	if !d.whole || d.kept || !intact || !d.usesPool() && d.doubts == 0 && !d.inDoubt() {
+	if !d.whole || d.kept || !intact || !d.usesPool() {
 		return nil
 	}
 	return d.rewriteMark(d.noted)

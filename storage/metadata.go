@@ -52,7 +52,7 @@ type note struct {
 	Versioned bool `json:"versioned,omitempty"`
 	// Stamp is what release 7b00f26a has recorded instead. It is only read.
 	Stamp stamp `json:"stamp,omitzero"`
-	// Changed means that those files may have been restored before this note was written.
+	// Changed means that those files had changed when the copy was opened, or that their versions are unknown.
 	Changed bool `json:"changed,omitempty"`
 	// Base describes the images without the staging overlays, as long as the merge has not changed them.
 	Base *note `json:"base,omitempty"`

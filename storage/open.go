@@ -33,7 +33,7 @@ type Resume struct {
 	// Dir is where the copy moves to.
 	Dir string
 	// Last means that only the final writes of a stopped guest follow. Checksums cannot be compared then, so the copy is
-	// resumed despite a doubt (see Disks.Doubt), and keeps it for the next resync.
+	// resumed even if its mark asks for them, and keeps that request for the next resync.
 	Last bool
 }
 
@@ -65,9 +65,8 @@ func (d *Disks) openIfSuitable(o OpenOptions) (err error) {
 			return err
 		}
 	} else {
-		if o.Resume.Last && info.note.Changed {
-			info.touched, d.doubts = false, 1
-		}
+		d.needsChecksums = o.Resume.Last && info.note.Changed
+		info.touched = info.touched && !d.needsChecksums
 		if d.since, err = info.resumePoint(o.Resume.Known); err != nil {
 			return err
 		}
@@ -157,7 +156,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 			return err
 		}
 		f.samples = info.versions[f.name].Samples
-		f.version.Load().Samples = f.samples
+		f.version.Load().Samples, f.held = f.samples, f.samples
 		d.files = append(d.files, f)
 	}
 

@@ -40,7 +40,7 @@ func (d *Disks) Keep() error {
 
 // promote durably renames the mark. The caller holds d.mu.
 func (d *Disks) promote() error {
-	d.follower = nil // see Follower.check
+	d.follower, d.handedOver = nil, true // see Follower.check
 	return d.setKept(true)
 }
 
@@ -105,7 +105,7 @@ func (d *Disks) StartSync(done func(error)) error {
 	if err := d.check(); err != nil {
 		return err
 	}
-	d.follower = nil // see Follower.check
+	d.follower, d.handedOver = nil, true // see Follower.check
 	go func() { done(d.Sync()) }()
 	return nil
 }

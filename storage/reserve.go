@@ -42,7 +42,6 @@ func (d *Disks) reserveBeside(
 		return nil
 	}
 
-	noticeRollback(files...)
 	tight, written := before < int64(staged+len(payload)), false
 	err = wire.ParseDisk(payload, func(w wire.DiskWrite) error {
 		if !first.isBeside(files[w.Disk]) {

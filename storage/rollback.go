@@ -2,6 +2,7 @@ package storage
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -10,27 +11,16 @@ import (
 )
 
 // This file maintains the version of an open image, and detects that the image has returned to an older one.
-// imageversion.go describes the evidence.
-
-// currentVersion returns the version with the times that the file has now, if it can be examined.
-func (f *diskFile) currentVersion() imageVersion {
-	v := *f.version.Load()
-	var stat unix.Stat_t
-	if f.control("stat", func(fd int) error { return unix.Fstat(fd, &stat) }) != nil {
-		return v
-	}
-	return v.withStat(stat)
-}
+// imageversion.go describes the evidence. It never looks at the image's times.
 
 // advance raises the count, and publishes it with the samples that are true until the next call.
 func (f *diskFile) advance(s samples) {
-	noticeRollback(f) // The new count would hide it.
-	v := f.currentVersion()
+	_ = f.checkRollback() // The new count would hide it.
+	v := imageVersion{Count: f.version.Load().Count, Samples: s}
 	next := strconv.AppendUint(nil, v.Count+1, 10)
 	if f.control("count a change of", func(fd int) error { return unix.Fsetxattr(fd, countAttribute, next, 0) }) == nil {
 		v.Count++ // A write does not depend on the attribute.
 	}
-	v.Samples = s
 	f.version.Store(&v)
 }
 
@@ -55,70 +45,54 @@ func endChange(files ...*diskFile) {
 // change runs a write, and keeps the samples true. An overlay has none, because a merge frees its blocks.
 func (f *diskFile) change(w wire.DiskWrite, write func() error) error {
 	f.beginChange()
-	f.samples = f.samples.without(w)
+	if f.held.without(w) != f.held && f.lacks(f.held) { // The write would destroy the evidence.
+		f.rolledBack.Store(true)
+	}
+	f.samples, f.held = f.samples.without(w), f.held.without(w)
 	err := write()
 	if err == nil && f.overlay == nil {
-		f.samples = f.samples.with(w)
+		if f.samples = f.samples.with(w); f.held == (samples{}) {
+			f.held = f.samples
+		}
 	}
 	return err
 }
 
-// noticeRollback remembers a rollback for checkRollback. Call it before anything that sets the modification time. It
-// needs no lock. A file that cannot be examined proves nothing.
-func noticeRollback(files ...*diskFile) {
+// lacks reports whether the file lacks one of the sampled writes. A failed read proves nothing.
+func (f *diskFile) lacks(sets ...samples) bool {
+	return slices.ContainsFunc(slices.Compact(sets), func(s samples) bool { differs, _ := s.differFrom(f); return differs })
+}
+
+// compareSamples reads the samples of the last writes, and those that were the last at its previous call. It waits for
+// the device without holding d.mu.
+func (d *Disks) compareSamples() {
+	d.mu.Lock()
+	files := d.allFiles()
+	d.mu.Unlock()
+
 	for _, f := range files {
-		v := f.version.Load()
-		count, err := readCount(f.File)
-		if err == nil && count < v.Count || f.lacksSamples(v) {
+		d.mu.Lock()
+		held, last := f.held, f.samples
+		d.mu.Unlock()
+		suspect := f.lacks(held, last)
+
+		d.mu.Lock()
+		if suspect && !d.handedOver && f.lacks(f.held, f.samples) { // A commit may have explained it meanwhile.
 			f.rolledBack.Store(true)
 		}
+		f.held = f.samples
+		d.mu.Unlock()
 	}
 }
 
-// lacksSamples reads the samples of v if the modification time has gone back, once for each such time.
-func (f *diskFile) lacksSamples(v *imageVersion) bool {
-	now := f.currentVersion()
-	if now.Modified >= v.Modified {
-		return false
-	}
-	if !SameTime(v.Modified, now.Modified) {
-		f.wentBack.Store(true)
-	}
-	differs, err := v.Samples.differFrom(f)
-	return err == nil && f.version.CompareAndSwap(v, &now) && differs // A concurrent write voids the comparison.
-}
-
-// checkRollback returns an error if the file has been rolled back since it was opened.
+// checkRollback returns an error if the file has been rolled back or restored since it was opened. It needs no lock.
 func (f *diskFile) checkRollback() error {
-	if noticeRollback(f); f.rolledBack.Load() {
+	known := f.version.Load().Count
+	if count, err := readCount(f.File); err == nil && count < known {
+		f.rolledBack.Store(true)
+	}
+	if f.rolledBack.Load() {
 		return fmt.Errorf("%s %w", f.Name(), errAltered)
 	}
 	return nil
-}
-
-// Doubt returns nil unless the time of an image has gone back, which a backup program causes as well as a restore that
-// the samples have missed. Call resolve when a verification that began after this call has compared everything. Until
-// then, the next resync compares checksums.
-func (d *Disks) Doubt() (resolve func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.inDoubt() {
-		return nil
-	}
-	doubts := d.doubts
-	return func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.resolved = doubts
-	}
-}
-
-// inDoubt takes over the doubts about the files, and reports whether any is unresolved. The caller holds d.mu.
-func (d *Disks) inDoubt() bool {
-	for _, f := range d.allFiles() {
-		if f.wentBack.Swap(false) {
-			d.doubts++
-		}
-	}
-	return d.doubts > d.resolved
 }

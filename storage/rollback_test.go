@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -12,7 +13,6 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
-	"github.com/hamgr/hamgr/test/inject"
 )
 
 // shiftTime changes the modification time of a file, and nothing else.
@@ -105,20 +105,28 @@ func TestRollbackOfAnOpenImageFailsTheCopy(t *testing.T) {
 	}
 }
 
-// A restore without attributes keeps the inode, the size and the count, and hamgr's next write replaces the old time.
+// A restore without attributes keeps the inode, the size and the count. Its time says nothing.
 func TestRestoreOfAnOpenImageFailsTheCopy(t *testing.T) {
 	written := func(l *life) error { return l.fill(3, 'c') }
 	for name, c := range map[string]struct{ before, after func(*life) error }{
-		"idle":                 {(*life).Check, (*life).Check},
-		"before a close":       {(*life).Check, (*life).Close},
-		"before a reservation": {(*life).Check, written},
-		"before a commit":      {written, func(l *life) error { return l.commit(3) }},
+		"idle":              {(*life).Check, (*life).Check},
+		"before a close":    {(*life).Check, (*life).Close},
+		"before a failover": {(*life).Check, func(l *life) error { return errors.Join(l.Freeze(9), l.Check()) }},
+		"before it is overwritten": {
+			func(l *life) error { return errors.Join(l.Check(), written(l)) }, func(l *life) error { return l.commit(3) },
+		},
+		"before many other writes": {(*life).Check, func(l *life) (err error) {
+			for i := range uint64(8) {
+				err = errors.Join(err, l.write(3+i, data(0, Block/2+i*sector, 'c', sector)), l.commit(3+i))
+			}
+			return errors.Join(err, l.sealAndClose())
+		}},
 		"after it is reopened": {func(l *life) error { return errors.Join(l.Close(), l.reopen()) }, (*life).Check},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l, old := newLifeWithBackup(t)
 			check.Must(t, c.before(l))
-			old.restore(t, inPlaceWithTimes)
+			check.Must(t, os.WriteFile(old.path, old.data, 0o600))
 			if err := errors.Join(c.after(l), l.Check()); !errors.Is(err, errAltered) {
 				t.Errorf("got %v, want %v", err, errAltered)
 			}
@@ -130,25 +138,6 @@ func TestRestoreOfAnOpenImageFailsTheCopy(t *testing.T) {
 func TestImageOfAPromotedCopyIsNotChecked(t *testing.T) {
 	l := newLife(t, (*life).protect, (*life).Sync)
 	check.Must(t, errors.Join(lowerCount(l.Path(0)), l.Check()))
-}
-
-func TestSamplesAreReadOnceForEachEarlierTime(t *testing.T) {
-	l := newLife(t, (*life).protect)
-	reads := func() (n int) {
-		check.Must(t, inject.Files(l.root, func(c inject.Call) unix.Errno {
-			if c.Name == "read" {
-				n++
-			}
-			return 0
-		}, func() { check.Must(t, l.Check()) }))
-		return n
-	}
-	untouched := reads()
-	check.Must(t, shiftTime(l.Path(0), -time.Hour))
-	check.Must(t, l.failing("read .*", unix.EIO, l.Check))
-	if first, second := reads(), reads(); untouched != 0 || first == 0 || second != 0 {
-		t.Errorf("got %d, %d and %d reads, want some only in the second check", untouched, first, second)
-	}
 }
 
 func TestRolledBackDataReachesNoSeedOrBackup(t *testing.T) {
@@ -299,65 +288,46 @@ func TestRollbackOfAnUnmountedPoolIsNoticed(t *testing.T) {
 	}
 }
 
-// The only sample is of a write that came after the restored data, so it still matches.
-func TestRestoreWhileTheGuestWritesRaisesADoubt(t *testing.T) {
-	l, old := newLifeWithBackup(t)
-	check.Must(t, os.WriteFile(old.path, old.data, 0o600))
-	check.Must(t, errors.Join(l.write(3, data(0, 0, 'c', 512)), l.commit(3)))
-	check.Must(t, errors.Join(os.Chtimes(old.path, time.Time{}, old.modified), l.Check()))
-	if l.Doubt() == nil {
-		t.Error("got no doubt")
-	}
-	check.Must(t, errors.Join(l.fill(4, 'd'), l.commit(4), l.crash()))
-	l.wantState(Consistent)
-	l.wantBitmapResync(t, false)
-}
-
-func TestDoubtLastsUntilALaterVerification(t *testing.T) {
-	for disk := range 2 {
-		for verifications := range 3 {
-			l := newLife(t, (*life).protect)
-			if disk == 1 {
-				check.Must(t, errors.Join(l.Discard(), l.adopt(CreateDisks(l.dir, "a", l.layout)), l.describe(), l.fill(1, 'a'), l.commit(1)))
-			}
-			check.Must(t, errors.Join(shiftTime(l.Path(disk), -time.Hour), l.Check()))
-			if verifications > 0 {
-				resolve := l.Doubt()
-				check.Must(t, errors.Join(shiftTime(l.Path(disk), -time.Hour), l.Check(), l.writeMark(l.noted)))
-				resolve()
-			}
-			if verifications > 1 {
-				l.Doubt()()
-			}
-			check.Must(t, l.Close())
-			l.wantBitmapResync(t, verifications > 1)
-		}
-	}
-}
-
-func TestWholeSecondsRaiseNoDoubt(t *testing.T) {
+func TestNeedForChecksumsDoesNotCostTheLastWritesOfAStoppedGuest(t *testing.T) {
 	l := newLife(t, (*life).protect)
-	check.Must(t, os.Chtimes(l.Path(0), time.Time{}, backUp(t, l.Path(0)).modified.Truncate(time.Second)))
-	if err := l.Check(); err != nil || l.Doubt() != nil {
-		t.Errorf("got the error %v or a doubt, want neither", err)
-	}
-}
-
-func TestDoubtAlsoAppliesToTheBaseOfAResync(t *testing.T) {
-	l := newLife(t, (*life).begin)
-	check.Must(t, errors.Join(shiftTime(l.Path(1), -time.Hour), l.Check()))
-	check.Must(t, l.Close())
-	if !l.wantState(Consistent).touched {
-		t.Error("got a bitmap resync, want checksums")
-	}
-}
-
-func TestDoubtDoesNotCostTheLastWritesOfAStoppedGuest(t *testing.T) {
-	l := newLife(t, (*life).protect)
-	check.Must(t, errors.Join(shiftTime(l.Path(0), -time.Hour), l.Check(), l.Seal(), l.Close()))
+	check.Must(t, errors.Join(l.Seal(), l.Close(), shiftTime(l.Path(0), -time.Hour), l.reopen(), l.Close()))
 	resume := &Resume{Known: []wire.Moment{Inspect(l.dir).Commit}, Dir: l.at("5"), Last: true}
 	check.Must(t, l.adopt(Open(l.dir, OpenOptions{Session: "b", Disks: l.layout, Resume: resume})))
 	check.Must(t, errors.Join(l.KeepOlder(func() {}), l.describe(), l.fill(1, 'b'), l.commit(1), l.Seal(), l.Close()))
 	l.wantState(Consistent)
 	l.wantBitmapResync(t, false)
+}
+
+// After NTP has stepped the clock back, the images have times in the future, and hamgr's own next write gives them an
+// earlier one. No other program has touched them.
+func TestClockThatStepsBackCostsNoBitmapResync(t *testing.T) {
+	for _, step := range []time.Duration{0, time.Minute} {
+		for disk, place := range []string{"in a pool", "in disk_dir"} {
+			t.Run(fmt.Sprint(step, " ", place), func(t *testing.T) {
+				l := newLife(t, (*life).protect)
+				check.Must(t, errors.Join(shiftTime(l.Path(disk), step), l.Close(), l.reopen())) // hamgr now knows that time.
+				for epoch := range uint64(2) {
+					check.Must(t, errors.Join(l.fill(epoch+2, 'b'), l.commit(epoch+2)))
+				}
+				check.Must(t, errors.Join(l.Check(), l.Close()))
+				l.wantBitmapResync(t, true)
+			})
+		}
+	}
+}
+
+// A guest that resumes before its replica is flushed overwrites the samples.
+func TestWritesOfARestoredGuestAreNoRestore(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	flushed := make(chan error, 1)
+	l.syncing.Lock()
+	check.Must(t, errors.Join(l.Freeze(9), l.StartSync(func(err error) { flushed <- err })))
+	check.Must(t, errors.Join(os.WriteFile(l.Path(0), make([]byte, l.layout[0].Size), 0o600), l.Check()))
+	l.syncing.Unlock()
+	check.Must(t, errors.Join(<-flushed, l.Check()))
+}
+
+func TestUnreadableSampleIsNoRestore(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	check.Must(t, errors.Join(l.failing("read .*", unix.EIO, l.Check), l.Check()))
 }

@@ -89,7 +89,10 @@ func (f *Follower) Pass(send func(wire.DiskWrite) error) (epoch uint64, err erro
 	if err := f.reads.Wait(); err != nil {
 		return 0, err
 	}
-	return epoch, f.check()
+	if err := f.check(); err != nil {
+		return 0, err
+	}
+	return epoch, f.d.Check() // The pass may have read a restored image.
 }
 
 // sendRange starts sending a part of a disk. It does not read large holes, and sends blocks of zeroes as holes.

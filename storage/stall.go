@@ -35,7 +35,6 @@ func (d *Disks) awaitWritable(epoch uint64) error {
 			// A pool has another journal than the mark.
 			if f := files[w.Disk]; f.pool != "" && !slices.Contains(probed, f) {
 				probed = append(probed, f)
-				noticeRollback(f)
 				// The commit reports errors.
 				_ = f.control("touch", func(fd int) error { return unix.Futimes(fd, nil) })
 			}

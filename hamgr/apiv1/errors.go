@@ -50,7 +50,7 @@ const (
 	DetailUnknownRoute  = "unknown-route"  // the node does not know the request
 	DetailInvalidConfig = "invalid-config" // the node has rejected its configuration file, and keeps its settings
 	DetailBusy          = "busy"           // the leader has too many such requests, and this one had no effect
-	DetailInDoubt       = "in-doubt"       // the replica has to be verified before a planned move
+	DetailInDoubt       = "in-doubt"       // an older backup host wants its replica verified before a planned move
 )
 
 // WithDetail sets Detail, and returns e.

@@ -34,7 +34,7 @@ type ChecksumRequest struct {
 	First      uint64 `json:"first"`
 	Count      uint64 `json:"count"`             // MaxSums at most
 	End        bool   `json:"end,omitempty"`     // no more requests follow, so the host can close its files
-	Damaged    bool   `json:"damaged,omitempty"` // a repair did not hold, so the host must mark the replica as failed
+	Damaged    bool   `json:"damaged,omitempty"` // a difference was not repaired, so the host must mark the replica as failed
 	// Save lists blocks that are about to be repaired. The host saves them, and answers with their directory instead
 	// of checksums. The answer of a version that cannot save blocks is empty.
 	Save *[]uint64 `json:"save,omitempty"`

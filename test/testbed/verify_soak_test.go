@@ -111,6 +111,38 @@ func TestVerifyAutomatically(t *testing.T) {
 	verdict(t, c)
 }
 
+// TestReplicaThatCannotBeRepairedIsRebuilt first gives the image the time that a step of the clock would leave, which
+// must have no effect. It then damages the replica on a host that cannot save the replaced blocks.
+func TestReplicaThatCannotBeRepairedIsRebuilt(t *testing.T) {
+	b := own(t, Options{Hosts: 3}, 3)
+	g := b.g1(128)
+	g.Disks = []image.Disk{{}}
+	must(t, b.Start(t.Context(), "h1", g))
+	c := protect(t, b)
+	r := b.startRecorder(t)
+	p := protectedNow(t, b)
+
+	onHost(t, b, p.Backup, "touch -c -m -d '1 minute' "+replicaDisks+"/g1.*/*/vda.raw")
+	r.more(t, 5)
+	tell(t, b, "h1", "move", "g1")
+	onHost(t, b, p.Primary, "! grep 'verifying the replica' /var/log/lab/hamgr.log")
+	protectedAfter(t, b, p.Generation)
+
+	p = protectedNow(t, b)
+	onHost(t, b, p.Backup, "touch "+replicaDisks+"/replaced-blocks")
+	flipBit(t, b, p.Backup, "vda.raw", 250<<20+17)
+	if v := verifyGuest(t, b); v.Mismatched != 1 || v.Repaired != 0 {
+		t.Fatalf("got %+v, want one mismatch that is not repaired", v)
+	}
+	protectedAfter(t, b, p.Generation)
+	if v := verifyGuest(t, b); !v.Clean() {
+		t.Errorf("got %+v for the new replica, want a clean result", v)
+	}
+	r.more(t, 5)
+	r.check(t)
+	verdict(t, c)
+}
+
 // flipBit inverts the lowest bit of one byte in a host's replica.
 func flipBit(t *testing.T, b *Bed, host, file string, offset int) {
 	t.Helper()

@@ -266,7 +266,7 @@ func (j *Job) approveMoves(ctx context.Context) {
 // changes. In restart mode those ports do not exist yet, and the migration takes these steps itself.
 func (j *Job) prepareMove(ctx context.Context, request core.Protection) error {
 	if request.Mode == core.ModeRestart {
-		return replication.CheckDoubt(ctx, j.node, request)
+		return nil
 	}
 	if err := j.ports.Await(ctx, request); err != nil {
 		return err

@@ -136,18 +136,17 @@ func TestMigrationStartsBeforeItsPortExists(t *testing.T) {
 	})
 }
 
-// A verification ends as soon as the order shows a move, so a drain that retries would never let it finish.
-func TestMoveStaysHiddenWhileTheReplicaIsInDoubt(t *testing.T) {
-	doubt := apiv1.Failure(apiv1.CodeConflict, "", "verify it first").WithDetail(apiv1.DetailInDoubt)
+// In restart mode, the migration flushes the replica itself.
+func TestMoveStaysHiddenIfTheFlushIsRefused(t *testing.T) {
+	doubt := apiv1.Failure(apiv1.CodeConflict, "", "verify it first").WithDetail(apiv1.DetailInDoubt) // of an older host
 	for name, c := range map[string]struct {
-		mode            core.Mode
-		err             error // nil: the flush stalls
-		urgent, refused bool
+		mode    core.Mode
+		err     error // nil: the flush stalls
+		refused bool
 	}{
 		"buffer mode":     {mode: core.Buffer, err: doubt, refused: true},
-		"restart mode":    {mode: core.ModeRestart, err: doubt, refused: true},
-		"an urgent move":  {mode: core.ModeRestart, err: doubt, urgent: true},
-		"another error":   {mode: core.ModeRestart, err: errors.New("its disk has failed")},
+		"restart mode":    {mode: core.ModeRestart, err: doubt},
+		"another error":   {mode: core.Buffer, err: errors.New("its disk has failed"), refused: true},
 		"a stalled flush": {mode: core.ModeRestart},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -158,7 +157,7 @@ func TestMoveStaysHiddenWhileTheReplicaIsInDoubt(t *testing.T) {
 				}
 				o.Disks = true
 				cluster := &fakeCluster{state: core.State{
-					Protections: map[string]core.Protection{"g1": o}, Nodes: map[string]core.Node{"h1": {Leaving: c.urgent}},
+					Protections: map[string]core.Protection{"g1": o}, Nodes: map[string]core.Node{"h1": {}},
 				}}
 				j, backup := newJob(t, cluster, o), hosts.Local(blockedUntil{})
 				backup.FlushReplica = func(ctx context.Context, _ string, _ uint64) (int64, error) {

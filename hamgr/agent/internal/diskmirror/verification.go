@@ -3,7 +3,6 @@ package diskmirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -61,9 +60,6 @@ func (v *Verifier) run(ctx context.Context, run *verification) {
 	}
 
 	run.Cancel(nil)
-	if errors.Is(err, verify.ErrNotRepaired) {
-		v.failReplica(run)
-	}
 
 	result := run.Update(func(p *apiv1.Verification) {
 		p.Time = time.Now()
@@ -71,6 +67,9 @@ func (v *Verifier) run(ctx context.Context, run *verification) {
 			p.Incomplete = err.Error()
 		}
 	})
+	if result.Mismatched > result.Repaired {
+		v.failReplica(run)
+	}
 	v.log.Info("verification ended", "result", result.String())
 	v.report(run, result.Verification)
 }

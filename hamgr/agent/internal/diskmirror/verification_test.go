@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -84,4 +85,44 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 		synctest.Wait()
 		want(starts(core.Protected, true), "the next one to start")
 	})
+}
+
+// A verification stops repairing when the backup host cannot save any more of the replaced blocks.
+func TestReplicaWithUnrepairedDifferencesIsGivenUp(t *testing.T) {
+	for _, c := range []struct {
+		mismatched, repaired int
+		givenUp              bool
+	}{{0, 0, false}, {64, 64, false}, {65, 64, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			n, givenUp := &node.Node{Cluster: emptyCluster{}}, false
+			n.Host = func(core.Node) hosts.Host {
+				return hosts.Host{ReplicaChecksums: func(_ context.Context, _ string, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
+					givenUp = givenUp || q.Damaged
+					return nil, nil
+				}}
+			}
+			p := core.Protection{}
+			p.UUID = "u"
+			v := &Verifier{
+				lifetime: t.Context(), node: n, log: slog.New(slog.DiscardHandler),
+				current: func() (*core.Protection, <-chan struct{}) { return &p, nil },
+			}
+			var progress apiv1.Verification
+			progress.Mismatched, progress.Repaired = c.mismatched, c.repaired
+
+			job, err := v.runs.Start(t.Context(), jobs.Spec{}, progress, func(ctx context.Context, job *verifyJob) error {
+				job.Cancel(errVerifyStalled) // The run goes straight to its end.
+				v.run(ctx, &verification{job, p, &Mirror{ctx: ctx, exporting: new(sync.Mutex)}, 0})
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			<-job.Done()
+			v.runs.Close()
+			if givenUp != c.givenUp {
+				t.Errorf("got givenUp = %t after %d mismatches and %d repairs, want %t", givenUp, c.mismatched, c.repaired, c.givenUp)
+			}
+		})
+	}
 }

@@ -68,7 +68,7 @@ func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
 	case q.ID != "":
 		return nil, apiv1.Failure(apiv1.CodeConflict, "hamgr status shows the last result",
 			"the verification of %s on %s was interrupted", v.domain, v.node.Name)
-	case running != nil && q.Automatic: // That run may have passed the blocks that are in doubt.
+	case running != nil && q.Automatic: // An older backup host expects a run from the beginning.
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is being verified already", v.domain)
 	case running != nil:
 		return running, nil
@@ -81,7 +81,7 @@ func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
 }
 
 // startInTurn starts an automatic run, for one guest of the host at a time. It ignores this host's verify_interval,
-// because a backup host that has requested the run refuses moves until it is complete.
+// because an older backup host that has requested the run refuses moves until it is complete.
 func (v *Verifier) startInTurn() (*verifyJob, error) {
 	if !v.node.Verifying.TryLock() {
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "%s is verifying another guest", v.node.Name)

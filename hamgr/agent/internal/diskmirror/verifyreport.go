@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// failReplica tells the backup host that its replica does not keep what is written to it. That host marks the replica
+// failReplica tells the backup host that its replica has differences that were not repaired. That host marks the replica
 // as failed, and the guest gets a new one. If the request fails, the alarm stays, and the next verification tries
 // again.
 func (v *Verifier) failReplica(run *verification) {

@@ -28,8 +28,7 @@
 //     older replica, opens the disks for the cheapest resync, and starts the standby (admission.go, open.go).
 //  2. Receiving. The connection stages each checkpoint, commits it and acknowledges it (receiver.go). It owns nothing
 //     but its socket. Beside it, the disks are flushed regularly (flush.go), and a trial load proves that QEMU can load
-//     a checkpoint (trialload.go). The standby receives its firmware and video memory in advance (preload.go). An
-//     image whose time has gone back is verified (doubt.go).
+//     a checkpoint (trialload.go). The standby receives its firmware and video memory in advance (preload.go).
 //  3. Waiting. The end of the connection decides nothing, because the primary may have failed or merely given this
 //     replica up. The replica stays as it is until the managers have decided.
 //  4. Restoring. The managers have made this host the primary. A restore takes the replica over (restore.go). It

@@ -47,8 +47,7 @@ func (f *flushes) record(took time.Duration) {
 }
 
 // FlushReplica waits for the next flush of a guest's replica to end, and returns how long it took. That may be one
-// which has already begun: if it is quick, it has missed only a moment's writes. It fails if the replica has to be
-// verified before a planned move.
+// which has already begun: if it is quick, it has missed only a moment's writes.
 func (h *Host) FlushReplica(ctx context.Context, name string, generation uint64) (time.Duration, error) {
 	r, err := h.borrow(name, generation)
 	if err != nil {
@@ -59,9 +58,6 @@ func (h *Host) FlushReplica(ctx context.Context, name string, generation uint64)
 		return 0, nil
 	}
 
-	if err := r.checkDoubt(); err != nil {
-		return 0, err
-	}
 	ctx, cancel := until(ctx, r.stream)
 	defer cancel()
 	_, ended := r.flushes.last()
@@ -69,7 +65,7 @@ func (h *Host) FlushReplica(ctx context.Context, name string, generation uint64)
 	select {
 	case <-ended:
 		took, _ := r.flushes.last()
-		return took, r.checkDoubt()
+		return took, nil
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
@@ -93,7 +89,6 @@ func (r *replica) flushDisks() {
 			if r.disks.Check() == nil && needed && r.flushOnce() {
 				due = time.Now().Add(flushEvery)
 			}
-			r.noteDoubt()
 		}
 	}
 }
@@ -115,7 +110,6 @@ func (c *receiver) pace() {
 func (r *replica) flushOnce() bool {
 	began := time.Now()
 	done, err := r.disks.Flush()
-	r.noteDoubt()
 	r.flushes.record(time.Since(began))
 	if err != nil && !errors.Is(err, storage.ErrBroken) {
 		r.log.Warn("failed to record a flush; after a power cut the replica would count as older than it is",

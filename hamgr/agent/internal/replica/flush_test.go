@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
@@ -116,6 +118,40 @@ func TestOnlyACopyWithoutFinalFlushIsUnclean(t *testing.T) {
 			if want == core.CopyUnclean {
 				c.wantEvent(core.SpareFound, warning)
 			}
+		})
+	}
+}
+
+// After NTP has stepped the backup host's clock back, the last write to an image has a time in the future.
+func TestMoveIsNotRefusedAfterTheClockHasSteppedBack(t *testing.T) {
+	for _, step := range []time.Duration{0, time.Minute} {
+		t.Run(fmt.Sprint(step), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				config := node.Config{
+					Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
+					VerifyInterval: 720 * time.Hour,
+				}
+				h := New(node.New(config, &managers{}), nil)
+				r := session(t, h, 1, "a")
+				defer time.Sleep(time.Second) // The write-back ends.
+				defer r.disks.Close()
+				enlist(r)
+				r.disks.Expect(1, 1)
+				must(t, r.disks.Commit(1))
+
+				stat, err := os.Stat(r.disks.Path(0))
+				must(t, err)
+				must(t, os.Chtimes(r.disks.Path(0), time.Time{}, stat.ModTime().Add(step)))
+				r.disks.Expect(2, 1)
+				must(t, errors.Join(r.disks.Add(2, diskPayload(t, make([]byte, 4096))), r.disks.Commit(2)))
+
+				go r.flushDisks()
+				defer synctest.Wait()
+				defer r.disconnect()
+				if _, err := h.FlushReplica(t.Context(), "g1", 1); err != nil {
+					t.Errorf("got %v, want the move to proceed", err)
+				}
+			})
 		})
 	}
 }

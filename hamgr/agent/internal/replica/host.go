@@ -78,7 +78,6 @@ type Host struct {
 	trying      *semaphore.Weighted // for the trial directory that all guests share
 	rehearsing  *semaphore.Weighted // for the domain name and the directories that all rehearsals share
 	trialBoots  *semaphore.Weighted // see repeatTrialBoot
-	doubting    sync.Mutex          // held during a verification that this host has requested
 	trialLoads  sync.Map            // the trialResult of each guest's last trial load, by UUID
 	trialDelays sync.Map            // see trialDelay
 	hurried     atomic.Int32        // see hurry

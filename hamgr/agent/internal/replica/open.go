@@ -51,7 +51,6 @@ func (r *replica) open() error {
 	if len(h.Disks) > 0 {
 		r.log.Info("receiving the guest's disks", "resync", r.resync, "generation", h.Generation)
 		r.flushers.Go(r.flushDisks)
-		r.flushers.Go(r.resolveDoubts)
 		r.seeder = seed.NewSender(r.node, h, r.disks, r.log)
 		r.flushers.Go(func() { r.seeder.Run(r.ctx) })
 	}

@@ -50,8 +50,6 @@ type replica struct {
 	arrival   arrival                               // of a live migration
 	addresses atomic.Pointer[[]apiv1.SourceAddress] // those that the guest has used; see PreparePorts
 	committed atomic.Pointer[time.Time]             // when the memory was last committed
-	doubted   atomic.Bool                           // see noteDoubt
-	moveWaits chan struct{}                         // a planned move waits for the verification of a doubt
 	flushes   *flushes
 	trialLoad trialLoad
 	preload   preload
@@ -84,7 +82,7 @@ type qemu interface {
 func newReplica(h *Host, hello wire.Hello) *replica {
 	r := &replica{
 		host: h, node: h.node, hello: hello, givenUp: make(chan struct{}), seeder: new(seed.Sender), flushes: newFlushes(),
-		log: h.node.Log.With("domain", hello.Domain, "side", "backup"), moveWaits: make(chan struct{}, 1),
+		log: h.node.Log.With("domain", hello.Domain, "side", "backup"),
 	}
 	r.ctx, r.cancel = context.WithCancelCause(h.ctx)
 	r.stream, r.endStream = context.WithCancelCause(r.ctx)

@@ -68,7 +68,7 @@ func (x *restore) run() (reported bool) {
 		return x.reportFailed(c)
 	}
 
-	x.restored, c.Cause = true, x.withDoubt(c.Cause)
+	x.restored = true
 	x.watchReplies()
 	close(x.running)
 	defer time.AfterFunc(restoreTimeout, x.stopReplay).Stop()

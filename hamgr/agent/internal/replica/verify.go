@@ -28,7 +28,7 @@ func (h *Host) Checksums(ctx context.Context, name string, q apiv1.ChecksumReque
 			return nil, err
 		}
 		defer r.users.Done()
-		if q.Damaged { // A repair that did not hold counts as a failed write, so the copy is neither booted nor reused.
+		if q.Damaged { // This counts as a failed write, so the copy is neither booted nor reused.
 			_ = r.disks.Fail(errRepairLost) // It returns the failure, which flushDisks reports to the cluster.
 			return nil, nil
 		}
@@ -42,7 +42,7 @@ func (h *Host) Checksums(ctx context.Context, name string, q apiv1.ChecksumReque
 
 func viewKey(name string, generation uint64) string { return fmt.Sprintf("%s/%d", name, generation) }
 
-var errRepairLost = errors.New("a block still differed from the guest's disk after it was written again")
+var errRepairLost = errors.New("a verification found blocks that differ from the guest's disk, and could not repair them")
 
 // openView opens the files of a verification. They are closed when it or the replica ends, or its lease expires.
 func (r *replica) openView(key string) (*jobs.Job[*diskread.Reader], error) {

@@ -32,8 +32,6 @@ const (
 	flushAheadTimeout = 5 * time.Minute
 	// slowDiskPause is the time between two checks of disks that are too slow for a session.
 	slowDiskPause = 5 * time.Second
-	// doubtTimeout limits the wait in CheckDoubt.
-	doubtTimeout = time.Second
 )
 
 // FlushReplica returns no error when a guest may be paused for its move, because the backup host's disks respond. It
@@ -57,26 +55,10 @@ func FlushReplica(ctx context.Context, n *node.Node, stats *Stats, o core.Protec
 		return 0, ctx.Err()
 	case unhurried.Err() != nil, errors.Is(err, apiv1.ErrNoDomain): // An older host lacks the request.
 		return 0, nil
-	case err == nil, apiv1.DetailOf(err) == apiv1.DetailInDoubt:
-		return took, err
+	case err == nil:
+		return took, nil
 	}
 	return 0, fmt.Errorf("%s has not flushed its replica: %w", o.Backup, err)
-}
-
-// CheckDoubt fails if the backup host says at once that its replica has to be verified before a move. Every other
-// outcome is left to FlushReplica, which must follow.
-func CheckDoubt(ctx context.Context, n *node.Node, o core.Protection) error {
-	state := n.Cluster.State()
-	if !o.Disks || state.MoveIsUrgent(o) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, doubtTimeout)
-	defer cancel()
-	_, err := n.Host(state.Nodes[o.Backup]).FlushReplica(ctx, o.Domain, o.Generation)
-	if apiv1.DetailOf(err) == apiv1.DetailInDoubt {
-		return err
-	}
-	return nil
 }
 
 func (s *Stats) awaitFlush(waits bool) { s.Update(func(now *apiv1.Stats) { now.AwaitsFlush = waits }) }
