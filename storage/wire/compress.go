@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/klauspost/compress/s2"
 )
@@ -21,6 +22,19 @@ type compressor struct {
 	enabled bool
 	skip    int // frames left until the next attempt
 	backoff int // frames skipped after the last failed attempt
+
+	choice compressionChoice // of compressIfFaster
+}
+
+// compressIfFaster is compress for a stream whose throughput matters.
+func (c *compressor) compressIfFaster(out []byte, t Type, payload []byte) (_ []byte, ok bool) {
+	began := time.Now()
+	if !c.choice.next(began, len(payload)) {
+		return out, false
+	}
+	out, ok = c.compress(out, t, payload)
+	c.choice.spent(time.Since(began))
+	return out, ok
 }
 
 // appendFrame appends a frame of the given type, or a COMPRESSED frame that contains it.

@@ -94,7 +94,7 @@ func (s *Sender) writeDisk(frame []byte) error {
 	}
 	s.disk = frame // it may have grown
 	var compressed bool
-	s.compressedDisk, compressed = s.diskCompressor.compress(s.compressedDisk[:0], TypeDisk, frame[headerSize:])
+	s.compressedDisk, compressed = s.diskCompressor.compressIfFaster(s.compressedDisk[:0], TypeDisk, frame[headerSize:])
 	if compressed {
 		return s.out.write(s.compressedDisk)
 	}

@@ -26,7 +26,14 @@ func (e *pageEncoder) frames(slabs [][]byte, epoch uint64) [][]byte {
 	e.output = e.output[:0]
 	for _, slab := range slabs {
 		payload := slab[headerSize:]
-		if e.cache != nil && epoch > 0 {
+		if epoch == 0 {
+			var compressed bool
+			if e.output, compressed = e.compressIfFaster(e.output, TypePages, payload); !compressed {
+				e.output = appendFrame(e.output, TypePages, payload)
+			}
+			continue
+		}
+		if e.cache != nil {
 			e.records = e.cache.encode(e.records[:0], payload, epoch)
 			payload = e.records
 		}

@@ -1,0 +1,96 @@
+package wire
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// simulatedStream sends frames in simulated time. Its rates are in MB/s.
+type simulatedStream struct {
+	compressor, link float64
+	source           float64 // a limit before compression
+	ratio            float64 // the compressed size
+
+	choice compressionChoice
+	now    time.Time
+	noise  *rand.Rand
+}
+
+// send returns the throughput during some seconds, and the share of frames that were compressed.
+func (s *simulatedStream) send(seconds int) (rate, compressedShare float64) {
+	const size = 64_000
+	at := func(rate float64) time.Duration { return time.Duration(size * 1000 / rate) }
+	var frames, compressed float64
+	for end := s.now.Add(time.Duration(seconds) * time.Second); s.now.Before(end); frames++ {
+		took := max(at(s.source), at(s.link))
+		if s.choice.next(s.now, size) {
+			compressed++
+			s.choice.spent(at(s.compressor))
+			took = max(at(s.source), at(s.link/s.ratio), at(s.compressor))
+		}
+		s.now = s.now.Add(time.Duration(float64(took) * (0.5 + s.noise.Float64())))
+	}
+	return frames * size / 1e6 / float64(seconds), compressed / frames
+}
+
+func newStream(link, source float64) *simulatedStream {
+	return &simulatedStream{
+		compressor: 500, link: link, source: source, ratio: 0.4, now: time.Unix(1, 0), noise: rand.New(rand.NewPCG(1, 2)),
+	}
+}
+
+func TestStreamUsesTheFasterWay(t *testing.T) {
+	for name, test := range map[string]struct {
+		link, source                       float64
+		rate, minCompressed, maxCompressed float64
+	}{
+		"a fast link":          {1200, 9000, 1200, 0, 0.03},
+		"1 Gbit/s":             {120, 9000, 300, 0.97, 1},
+		"100 Mbit/s":           {12, 9000, 30, 1, 1},
+		"a low limit":          {1200, 80, 80, 1, 1},
+		"a limit within reach": {1200, 400, 400, 0.95, 1},
+		"a limit beyond reach": {1200, 700, 700, 0, 0.05},
+	} {
+		rate, compressed := newStream(test.link, test.source).send(20)
+		if rate < 0.97*test.rate || compressed < test.minCompressed || compressed > test.maxCompressed {
+			t.Errorf("%s: got %.0f MB/s with %.3f compressed, want %+v", name, rate, compressed, test)
+		}
+	}
+}
+
+func TestStreamFollowsItsLink(t *testing.T) {
+	s := newStream(1200, 9000)
+	s.send(20)
+	s.link = 200
+	if rate, _ := s.send(3); rate < 400 {
+		t.Errorf("got %.0f MB/s just after the link has slowed down, want nearly the compressor's 500", rate)
+	}
+	s.send(20)
+	s.link = 1200
+	s.send(7)
+	if rate, _ := s.send(3); rate < 1100 {
+		t.Errorf("got %.0f MB/s after the link has recovered, want nearly its 1200", rate)
+	}
+	s.source = 5
+	s.send(1)
+	if _, compressed := s.send(20); compressed < 1 {
+		t.Errorf("got %.3f of a trickle compressed, want all", compressed)
+	}
+}
+
+func TestOnlyCheckpointsIgnoreTheChoice(t *testing.T) {
+	for _, plain := range []bool{false, true} {
+		for epoch := range uint64(2) {
+			var pages Pages
+			pages.Add(0, 0, bytes.Repeat([]byte("page"), PageSize/4))
+			e := pageEncoder{compressor: compressor{enabled: true}}
+			e.choice.plain, e.choice.began = plain, time.Now().Add(time.Hour)
+			got, _, err := readFrame(bytes.NewReader(bytes.Join(e.frames(pages.rest(), epoch), nil)), new([]byte))
+			if err != nil || (got == TypePages) != (plain && epoch == 0) {
+				t.Errorf("got type %d and error %v in epoch %d, with plain = %t", got, err, epoch, plain)
+			}
+		}
+	}
+}
