@@ -24,11 +24,14 @@ func (c *receiver) takeMemory(f wire.Frame) error {
 		return fmt.Errorf("%w: frame type %d before the guest's memory is described", wire.ErrCorrupt, f.Type)
 	case f.Type == wire.TypeBegin:
 		c.staging = true
+		if err := c.firstPages.finish(); err != nil {
+			return err
+		}
 		return memory.Begin(c.hello.Generation, f.Epoch)
 	case f.Type == wire.TypePages && c.staging:
 		return memory.AddPages(f.Payload)
 	case f.Type == wire.TypePages:
-		return memory.WritePages(f.Payload)
+		return c.firstPages.add(f.Payload, memory.WritePages)
 	case f.Type == wire.TypeDeviceState:
 		memory.KeepDeviceState(f.Payload)
 	case f.Type == wire.TypeForget && c.replica.recorder != nil:

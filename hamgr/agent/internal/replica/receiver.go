@@ -29,6 +29,8 @@ type receiver struct {
 	admitted uint64   // the index of the state that CatchUp returned
 	replica  *replica // nil until Prepare has borrowed it
 
+	firstPages firstPages
+
 	staging       bool   // the first copy is over, so pages are staged instead of written directly
 	records       uint64 // the number of page records in the checkpoint that has arrived
 	staged        uint64 // the bytes that have arrived since the last commit
@@ -39,6 +41,7 @@ type receiver struct {
 // run receives checkpoints until the connection ends. The replica stays in its slot afterwards.
 func (c *receiver) run() {
 	refused, err := protocol.Receive(c.host.node.Name, idOf(c.hello), c)
+	_ = c.firstPages.wait() // Without a checkpoint, those pages are of no use.
 	r := c.replica
 	if r == nil {
 		c.refuse(refused, err)
