@@ -3820,6 +3820,8 @@ components:
       type: object
     Estimate:
       properties:
+        disk_sync_s:
+          type: number
         latency_ms:
           type: number
         link_percent:
@@ -4536,6 +4538,8 @@ components:
             - type: "null"
         dirty_error:
           type: string
+        disk_bytes:
+          type: integer
         link_bytes_per_s:
           type: integer
         link_error:
@@ -5546,6 +5550,14 @@ components:
             - array
             - "null"
       type: object
+    Resync:
+      properties:
+        cause:
+          type: string
+        method:
+          description: 'Known values: bitmap, checksum, full.'
+          type: string
+      type: object
     Room:
       properties:
         disk_free_bytes:
@@ -5953,6 +5965,10 @@ components:
           type: integer
         replica_disk:
           type: integer
+        resync:
+          anyOf:
+            - $ref: '#/components/schemas/Resync'
+            - type: "null"
         seed:
           anyOf:
             - $ref: '#/components/schemas/SeedProgress'

@@ -51,7 +51,7 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 	rows = append(rows, a.rows(ctx, refusal)...)
 	// The prediction is for buffer mode, the only one that holds packets.
 	if measure && !protected && refusal == nil && a.p.Backup != "" && a.p.Mode == core.Buffer {
-		rows = append(rows, s.predictOverhead(request, a.p.Primary, a.p)...)
+		rows = append(rows, a.predictOverhead(request)...)
 	}
 	return rows, nil
 }

@@ -46,8 +46,9 @@ func (w *planning) addCosts(plan *core.GuestPlan) {
 		}
 
 		took, measured := repeatSync(w.syncs[p.Domain], replicatedMemory(p)+stats.DiskCopied, bytes)
-		if !measured {
-			took = p.SyncTime(c.Disks)
+		// A comparison has read all of the disks, but may have sent nothing. Its time predicts no other sync.
+		if compared := stats.Resync != nil && stats.Resync.Method == apiv1.ResyncChecksum; compared || !measured {
+			took, measured = p.SyncTime(c.Disks), false
 		}
 		plan.ExposedSeconds += int(took.Round(time.Second).Seconds())
 		plan.ExposureAtLeast = plan.ExposureAtLeast || !measured

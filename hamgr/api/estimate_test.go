@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -13,6 +14,8 @@ func TestEstimateRepeatsTheLastSync(t *testing.T) {
 	for name, c := range map[string]struct {
 		took    time.Duration
 		copied  uint64 // of the disks
+		method  apiv1.ResyncMethod
+		limit   uint64
 		noSeed  bool
 		want    int
 		atLeast bool
@@ -21,6 +24,9 @@ func TestEstimateRepeatsTheLastSync(t *testing.T) {
 		"a larger one":      {took: 600 * time.Second, copied: 32 << 30, want: 400},
 		"a much larger one": {took: time.Hour, copied: 1 << 40, want: 166, atLeast: true},
 		"a much smaller":    {took: 500 * time.Second, noSeed: true, want: 2787, atLeast: true},
+		"a bitmap resync":   {took: 500 * time.Second, method: apiv1.ResyncBitmap, want: 500},
+		"a comparison":      {took: time.Hour, method: apiv1.ResyncChecksum, want: 166, atLeast: true},
+		"no real limit":     {limit: 100000 << 20, noSeed: true, want: 1090, atLeast: true},
 		"clocks differ":     {took: -time.Minute, want: 166, atLeast: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -35,7 +41,10 @@ func TestEstimateRepeatsTheLastSync(t *testing.T) {
 				w.must(t, cmd)
 			}
 			stats := w.nodes["h1"].agent.stats()
-			stats["web1"] = apiv1.Stats{ReplicaDisk: 1 << 40, SyncLimit: 400 << 20, DiskCopied: c.copied}
+			stats["web1"] = apiv1.Stats{
+				ReplicaDisk: 1 << 40, SyncLimit: cmp.Or(c.limit, 400<<20), DiskCopied: c.copied,
+				Resync: &apiv1.Resync{Method: c.method},
+			}
 
 			got := w.plan(t, apiv1.Work{Drain: "h2", NoSeed: c.noSeed})[0]
 			if got.ExposedSeconds != c.want || got.ExposureAtLeast != c.atLeast {

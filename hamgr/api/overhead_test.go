@@ -20,7 +20,9 @@ func (a *fakeAgent) MeasureLoad(_ context.Context, name, backup string) (apiv1.L
 func TestCheckPredictsOverhead(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2", "h3")
 	for _, name := range []string{"web1", "unmeasurable"} {
-		w.nodes["h2"].agent.domains[name] = running(name)
+		info := running(name)
+		info.Pools = map[string]uint64{"": 3 << 20, "ssd": 5 << 20}
+		w.nodes["h2"].agent.domains[name] = info
 	}
 	overheadOf := func(rows []apiv1.CheckResult, err error) *apiv1.CheckResult {
 		t.Helper()
@@ -37,6 +39,9 @@ func TestCheckPredictsOverhead(t *testing.T) {
 	got := overheadOf(c.MeasureGuest(t.Context(), "web1"))
 	if got == nil || got.Unknown || got.Overhead.Load.Backup != "h1" || got.Overhead.Estimate.LinkPercent != 25 {
 		t.Errorf("got %+v, want 25%% of the link to h1", got)
+	}
+	if got != nil && got.Overhead.Estimate.DiskSyncSeconds != 2 {
+		t.Errorf("got %+v, want 2 s for the disks in both pools", got.Overhead.Estimate)
 	}
 	got = overheadOf(c.MeasureGuest(t.Context(), "unmeasurable"))
 	if got == nil || !got.Unknown || got.Overhead.Estimate != nil {

@@ -7,6 +7,8 @@ import "time"
 type Load struct {
 	MemoryBytes uint64 `json:"memory_bytes,omitempty"`
 	VCPUs       uint   `json:"vcpus,omitempty"`
+	// DiskBytes is the most that the initial sync copies of the guest's disks.
+	DiskBytes uint64 `json:"disk_bytes,omitempty"`
 
 	// DirtyRate is how many bytes of the guest's memory changed within one second.
 	DirtyRate  *uint64 `json:"dirty_bytes_per_s,omitempty"`
@@ -41,6 +43,8 @@ type Estimate struct {
 	LatencyMS float64 `json:"latency_ms"`
 	// SyncSeconds is the time to send all of the guest's memory once. It does not include the disks.
 	SyncSeconds float64 `json:"sync_s"`
+	// DiskSyncSeconds is the time to copy DiskBytes before that, unless one of the hosts has slower storage.
+	DiskSyncSeconds float64 `json:"disk_sync_s,omitempty"`
 	// SyncThrottled is true if the guest would probably be throttled during the initial sync.
 	SyncThrottled bool `json:"sync_throttled"`
 }

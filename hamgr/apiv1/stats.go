@@ -50,6 +50,9 @@ type Stats struct {
 	SyncLimit uint64        `json:"sync_limit_bytes_per_s,omitempty"` // sync_mib_per_s of the guest's host
 	Seed      *SeedProgress `json:"seed,omitempty"`                   // reported by the backup host while it seeds the disks
 
+	// Resync describes the current session's initial disk sync. It is missing without disks, and from older hosts.
+	Resync *Resync `json:"resync,omitempty"`
+
 	DiskCopied  uint64 `json:"disk_copied"`            // bytes of the last session's initial disk sync
 	ReplicaDisk uint64 `json:"replica_disk,omitempty"` // bytes that the backup host reports as used
 	Backend     string `json:"buffer_backend,omitempty"`

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// unlimitedSyncRate is the assumed rate of a sync without a limit, in bytes per second.
-	unlimitedSyncRate = 1 << 30
+	// maxSyncRate is about the most that one encrypted connection carries, in bytes per second.
+	maxSyncRate = 1 << 30
 	// syncStartup is the usual time that a sync takes before and after it copies data.
 	syncStartup = 2 * time.Second
 )
@@ -27,6 +27,6 @@ func (p ProtectionStatus) SyncTime(withDisks bool) time.Duration {
 	if withDisks {
 		bytes += p.Stats.ReplicaDisk
 	}
-	seconds := float64(bytes) / float64(cmp.Or(p.Stats.SyncLimit, unlimitedSyncRate))
+	seconds := float64(bytes) / float64(min(cmp.Or(p.Stats.SyncLimit, maxSyncRate), maxSyncRate))
 	return syncStartup + time.Duration(seconds*float64(time.Second))
 }

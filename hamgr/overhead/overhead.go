@@ -25,6 +25,8 @@ const (
 	// busyLink is the share of the link above which a burst is likely to cause throttling, in percent.
 	busyLink = 50
 	mib      = 1 << 20
+	// diskSyncRate is what the first copy of a disk reaches on small hosts with a fast link, in bytes per second.
+	diskSyncRate = 400 * mib
 )
 
 // Predict returns the estimate for checkpoints at the given interval, or nil if a measurement is missing.
@@ -42,6 +44,8 @@ func Predict(load apiv1.Load, epoch time.Duration) *apiv1.Estimate {
 		PauseMS:     math.Round(pause),
 		LatencyMS:   math.Round(pause + transfer),
 		SyncSeconds: math.Ceil(float64(load.MemoryBytes) / syncRate),
+
+		DiskSyncSeconds: math.Ceil(float64(load.DiskBytes) / min(syncRate, diskSyncRate)),
 		// QEMU throttles a guest that dirties more than half of what a pass sends.
 		SyncThrottled: dirty > syncRate/2,
 	}

@@ -37,6 +37,29 @@ func TestPredict(t *testing.T) {
 	}
 }
 
+func TestDisksAreCopiedAtTheLowestOfThreeRates(t *testing.T) {
+	for name, tc := range map[string]struct {
+		linkMiB, limitMiB uint64
+		want              float64
+	}{
+		"the link":       {100, 400, 40},
+		"sync_mib_per_s": {1000, 200, 20},
+		"the hosts":      {1000, 4000, 10},
+	} {
+		guest := load(0, tc.linkMiB)
+		guest.DiskBytes, guest.SyncLimit = 4000*mib, tc.limitMiB*mib
+		if got := Predict(guest, epoch).DiskSyncSeconds; got != tc.want {
+			t.Errorf("limited by %s: got %v s, want %v s", name, got, tc.want)
+		}
+	}
+}
+
+func TestGuestWithoutDisksOnlySyncsItsMemory(t *testing.T) {
+	if got, want := Rows(load(0, 100), epoch)[3].Detail, "one pass over its memory takes up to 1m22s"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // TestRows checks the result column. No measurement may fail the check.
 func TestRows(t *testing.T) {
 	noDirtyRate := load(0, 100)
@@ -73,12 +96,14 @@ func TestRows(t *testing.T) {
 }
 
 func ExampleRows() {
-	for _, row := range Rows(load(40, 100), epoch) {
+	guest := load(40, 100)
+	guest.DiskBytes = 20 << 30
+	for _, row := range Rows(guest, epoch) {
 		fmt.Printf("%s: %s\n", row.Name, row.Detail)
 	}
 	// Output:
 	// dirty rate: it changes 40 MiB of memory per second
 	// link: 100.0 MiB/s (839 Mbit/s) to h2, with a round trip of 0.2 ms
 	// overhead: it needs 40% of the link before compression; the added latency is about 11 ms for the link plus the checkpoint pause, which hamgr status shows once the guest is protected
-	// initial sync: one pass over its memory takes up to 1m22s, plus the time for its disks
+	// initial sync: 20480 MiB of disks take about 3m25s, or longer on slow storage; then one pass over its memory takes up to 1m22s
 }

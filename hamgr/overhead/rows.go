@@ -16,7 +16,7 @@ func Rows(load apiv1.Load, epoch time.Duration) []apiv1.CheckResult {
 	summary.Overhead = &apiv1.Overhead{Load: load, Estimate: estimate}
 	rows := []apiv1.CheckResult{dirtyRow(load), linkRow(load), summary}
 	if estimate != nil {
-		rows = append(rows, syncRow(estimate))
+		rows = append(rows, syncRow(load, estimate))
 	}
 	return rows
 }
@@ -67,10 +67,13 @@ func overheadRow(load apiv1.Load, epoch time.Duration, e *apiv1.Estimate) apiv1.
 	return row
 }
 
-func syncRow(e *apiv1.Estimate) apiv1.CheckResult {
+func syncRow(load apiv1.Load, e *apiv1.Estimate) apiv1.CheckResult {
 	row := apiv1.CheckResult{Name: "initial sync", OK: true}
-	row.Detail = fmt.Sprintf("one pass over its memory takes up to %v, plus the time for its disks",
-		time.Duration(e.SyncSeconds)*time.Second)
+	row.Detail = fmt.Sprintf("one pass over its memory takes up to %v", time.Duration(e.SyncSeconds)*time.Second)
+	if e.DiskSyncSeconds > 0 {
+		row.Detail = fmt.Sprintf("%d MiB of disks take about %v, or longer on slow storage; then %s",
+			load.DiskBytes/mib, time.Duration(e.DiskSyncSeconds)*time.Second, row.Detail)
+	}
 	if e.SyncThrottled {
 		row.Detail += "; it would be throttled until the sync catches up"
 		row.Advice = "protect it when it is less busy"
