@@ -270,6 +270,9 @@ type Accepted struct {
 	Unchanged   *Moment    `json:"unchanged,omitempty"`    // with Older: those disks are exactly this moment, one of Hello.Known
 	Beside      bool       `json:"beside,omitempty"`       // the backup knows which disks are none: the firmware's variables, and the TPM's state
 
+	Cause     string `json:"cause,omitempty"`     // why all data must be read, for people; older hosts omit it
+	Untracked bool   `json:"untracked,omitempty"` // the cause is that Hello.Known has no moment for its disks
+
 	DeviceState int  `json:"device_state,omitempty"` // bytes that it takes of that; Receiver.Accept fills it in
 	Compact     bool `json:"compact,omitempty"`      // it takes delta records and COMPRESSED frames; Receiver.Accept sets it
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -59,6 +60,17 @@ func wantResync(t *testing.T, b *Bed, after uint64, backup string, strategy stri
 	return p
 }
 
+// wantCause checks that the status and the primary's log explain the resync that wantResync has seen.
+func wantCause(t *testing.T, b *Bed, p apiv1.ProtectionStatus, cause string) {
+	t.Helper()
+	log, err := b.DaemonLog(p.Primary)
+	must(t, err)
+	status := saidOn(t, b, p.Primary, "hamgr status g1")
+	if !strings.Contains(status, ", because "+cause) || !strings.Contains(log, `cause="`+cause) {
+		t.Errorf("got the status\n%s\nwant it and the log to give the cause %q", status, cause)
+	}
+}
+
 // TestReprotectAfterMove moves a guest that writes all the time between two of three hosts. The previous host becomes
 // the backup host and reuses its disks, unless somebody has changed them.
 func TestReprotectAfterMove(t *testing.T) {
@@ -108,13 +120,14 @@ func TestReprotectAfterMove(t *testing.T) {
 			onHost(t, b, "h1", "touch -r /tmp/time "+replicaDisks+"/g1.*/*/vdb.raw")
 			tell(t, b, "h3", "undrain", "h1")
 			p = wantResync(t, b, p.Generation, "h1", "checksum")
+			wantCause(t, b, p, "the disks that the guest's move had left on h1 could not be reused")
 
 			move()
 			p = wantResync(t, b, p.Generation, "h2", "bitmap")
 			powerOff(t, b, "h1")
 			runsAlone(t, b, "h2")
 			must(t, b.Host("h1").Start())
-			wantResync(t, b, p.Generation, "h1", "checksum")
+			wantCause(t, b, wantResync(t, b, p.Generation, "h1", "checksum"), "the guest had failed over")
 			if mode == "buffer" { // The other modes may lose writes or the recorder's state in a failover.
 				r.more(t, 10)
 				r.check(t)
@@ -181,6 +194,7 @@ func TestInterruptedCopyResumes(t *testing.T) {
 		interrupt()
 	}
 	p := wantResync(t, b, 0, "h2", "resume")
+	wantCause(t, b, p, "an earlier sync to h2 was interrupted")
 	if p.Stats.DiskCopied > (unused-32)<<20 {
 		t.Errorf("got %d MiB in the last attempt, want only what the others did not send", p.Stats.DiskCopied>>20)
 	}

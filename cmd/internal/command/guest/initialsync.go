@@ -30,7 +30,7 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 		"%s was not protected within %s", f.guest.Domain, f.limit))
 	defer cancel()
 	for {
-		bar := f.progress()
+		bar, explained := f.progress(), false
 		progress, err := f.watch().Until(ctx, func(apiv1.FirstCopy) error {
 			if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 				return cause
@@ -39,6 +39,7 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 				"interrupted; the copy of %s continues in the background", f.guest.Domain)
 		}, func(c apiv1.FirstCopy) (bool, error) {
 			if c.State == apiv1.Copying {
+				explained = explained || f.explainComparison(c.Guest, bar)
 				bar.Set(uint64(c.Percent), 100)
 			}
 			return c.State != apiv1.Copying, nil
@@ -61,6 +62,16 @@ func (f *syncFollower) run(ctx context.Context) (core.Protection, error) {
 			return progress.Guest.Protection, nil
 		}
 	}
+}
+
+// explainComparison prints why the disks are compared, and reports whether it did. A full copy is what users expect.
+func (f *syncFollower) explainComparison(p apiv1.ProtectionStatus, bar *command.Progress) bool {
+	if p.Stats == nil || p.Stats.Resync == nil || p.Stats.Resync.Method != apiv1.ResyncChecksum {
+		return false
+	}
+	bar.End()
+	fmt.Fprintln(f.ErrOut, command.SingleLine(p.Domain+": "+p.Stats.Resync.Describe()))
+	return true
 }
 
 // watch returns a watcher for the sync of f.guest.

@@ -46,6 +46,23 @@ func TestProtect(t *testing.T) {
 	}
 }
 
+func TestProtectExplainsAComparisonOnce(t *testing.T) {
+	for method, want := range map[apiv1.ResyncMethod]string{
+		apiv1.ResyncFull: "", apiv1.ResyncChecksum: "web1: comparison of all data, because of this\n",
+	} {
+		n := newNode(t)
+		syncing := func(percent int) apiv1.Status {
+			return commandtest.Protection(core.Syncing, 1, func(p *apiv1.ProtectionStatus) {
+				p.Stats = &apiv1.Stats{SyncPercent: percent, Resync: &apiv1.Resync{Method: method, Cause: "of this"}}
+			})
+		}
+		n.Answers["POST /v1/protections"] = []any{syncing(0).Protections[0].Protection}
+		n.Answers["GET /v1/status"] = []any{syncing(1), syncing(2), syncing(60), commandtest.Protection(core.Protected, 1, nil)}
+		const copying = "web1: copying memory from h1 to h2"
+		n.Want(t, 0, "web1 is protected", copying+"\n"+want+copying+", 60%\n", "protect", "web1")
+	}
+}
+
 // TestProtectFails checks that a failed initial sync is reported, and leaves no protection behind.
 func TestProtectFails(t *testing.T) {
 	refused := func(p *apiv1.ProtectionStatus) {

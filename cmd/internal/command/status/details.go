@@ -97,6 +97,9 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 		if stats.ReplicaDisk > 0 {
 			rows = append(rows, []string{"disks", fmt.Sprintf("%d MiB on %s", stats.ReplicaDisk>>20, p.Backup)})
 		}
+		if stats.Resync != nil {
+			rows = append(rows, []string{"initial sync", stats.Resync.Describe()})
+		}
 	}
 	command.Table(w, "guest\t"+p.Domain, rows)
 }

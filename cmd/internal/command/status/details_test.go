@@ -1,6 +1,7 @@
 package status
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -19,4 +20,13 @@ func TestStatusShowsBackupsAndVerification(t *testing.T) {
 		n.Want(t, 0, want, "", "status", "web1")
 	}
 	n.Want(t, 1, "web1 is degraded: 2 blocks differed", "", "status", "--check")
+}
+
+func TestDetailsNameTheCauseOfTheSync(t *testing.T) {
+	resync := &apiv1.Resync{Method: apiv1.ResyncFull, Cause: "h2 had no copy of the disks"}
+	var out strings.Builder
+	showDetails(&out, apiv1.ProtectionStatus{Stats: &apiv1.Stats{Resync: resync}}, apiv1.Status{}, false)
+	if want := "initial sync  full copy, because h2 had no copy of the disks\n"; !strings.Contains(out.String(), want) {
+		t.Errorf("got the details\n%s\nwant %q", &out, want)
+	}
 }

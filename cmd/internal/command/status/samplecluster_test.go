@@ -166,6 +166,7 @@ func (h *sampleHost) Domain(_ context.Context, name string, _ uint64) (apiv1.Dom
 	info := apiv1.DomainInfo{
 		Name: name, UUID: sampleUUID + "f", Running: true, State: "running", MemoryBytes: sampleMemory, Disks: true,
 		SlowDevices: []core.SlowDevice{}, Origins: map[string]core.Origin{"vda": {Path: sampleImage(name)}},
+		Pools: map[string]uint64{"": 3 << 30},
 	}
 	xml := etree.NewDocument()
 	err := xml.ReadFromString(sampleXML)
@@ -221,6 +222,7 @@ func (h *sampleHost) Stats() map[string]apiv1.Stats {
 				OutputP50: 7.1, OutputP99: 27.9, DirtyP50: 140, Pages: 1000, ZeroPages: 20, BytesSent: 21 << 30, Rate: 2 << 20,
 				Backend: "plug", Held: 2, Released: 884210, InputCopied: 912044, InputKept: 3,
 				ClockKept: true, ClockBehind: 1, InvariantTSC: true,
+				Resync: &apiv1.Resync{Method: apiv1.ResyncFull, Cause: p.Backup + " had no copy of the disks"},
 			}
 		}
 	}

@@ -15,20 +15,33 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// TrackedSince returns the moments since which QEMU knows all writes to the volumes.
-func (t *Tracker) TrackedSince(ctx context.Context, volumes []image.Disk) (list []wire.Moment) {
+// Tracked says what QEMU knows about a guest's earlier writes.
+type Tracked struct {
+	Since []wire.Moment // the moments since which it knows all of them
+	Gap   string        // why it knows no more, if the bitmaps tell that
+}
+
+// Tracked returns what QEMU knows about the writes to the volumes.
+func (t *Tracker) Tracked(ctx context.Context, volumes []image.Disk) Tracked {
 	ctx, cancel := context.WithTimeout(ctx, stallTimeout)
 	defer cancel()
 	names, err := mirror.Marks(ctx, t.node.Libvirt.Monitor(t.domain), mirrored(volumes, 0))
 	if err != nil {
 		t.log.Info("could not determine which blocks changed since the last sync", "err", err)
+		return Tracked{Gap: "QEMU did not list its dirty bitmaps"}
 	}
-	for _, name := range names {
+	return trackedBy(names)
+}
+
+func trackedBy(marks []string) (tracked Tracked) {
+	for _, name := range marks {
 		if moment, ok := momentOf(name); ok {
-			list = append(list, moment)
+			tracked.Since = append(tracked.Since, moment)
+		} else if name == changedMark {
+			tracked.Gap = "an image was changed while the guest was off"
 		}
 	}
-	return list
+	return tracked
 }
 
 func momentOf(name string) (m wire.Moment, ok bool) {

@@ -34,3 +34,12 @@ func TestBitmapsAreRemovedOnlyIfAllImagesRespond(t *testing.T) {
 		})
 	}
 }
+
+func TestBitmapsTellThatAnImageHasChanged(t *testing.T) {
+	if got := trackedBy([]string{"a-7", "other"}); len(got.Since) != 1 || got.Since[0].Bitmap() != "a-7" || got.Gap != "" {
+		t.Errorf("got %+v, want epoch 7 of session a, and no gap", got)
+	}
+	if got := trackedBy([]string{changedMark}); got.Since != nil || got.Gap == "" {
+		t.Errorf("got %+v for changed images, want only a gap", got)
+	}
+}

@@ -12,6 +12,9 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
+// changedMark names the bitmap of a guest whose images have changed while it was off. No session uses it.
+const changedMark = "changed"
+
 // TrackWrites creates a dirty bitmap for a guest that has just started. If the images are still unchanged at that
 // point, the next session uses the bitmap as the list of all writes since the shutdown. Only the first call after a
 // shutdown has an effect.
@@ -35,7 +38,7 @@ func (note imagesNote) startBitmap(ctx context.Context, host *virt.Host, p core.
 	}
 	return mirror.Mark(ctx, host.Monitor(p.Domain), mirrored(disks, 0), func() string {
 		if !slices.Equal(imagesOf(disks), note.Images) {
-			return "changed" // No session uses a bitmap with this name.
+			return changedMark
 		}
 		return wire.Moment{Session: note.Session, Epoch: 1}.Bitmap()
 	})

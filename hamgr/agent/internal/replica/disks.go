@@ -14,23 +14,44 @@ func (r *replica) openDisks() (err error) {
 	if err := r.node.Releases.CheckReplica(r.hello.UUID); err != nil {
 		return err
 	}
-	if err := r.demotePrevious(r.usableHandover()); err != nil {
+	handover, unusedMove := r.loadHandover()
+	if err := r.demotePrevious(handover); err != nil {
 		r.log.Info("the disks from before the move cannot be updated in place", "cause", err)
+		unusedMove = err
 	}
-	if r.disks, r.resync, err = r.host.openCopy(r.hello); err != nil {
+	if r.disks, r.resync, err = r.host.openCopyAndExplain(r.hello, &r.cause); err != nil {
 		return err
 	}
+	if unusedMove != nil && r.resync == protocol.ResyncFull {
+		r.cause = unusable("the disks that the guest's move had left on %s could not be reused%s",
+			r.node.Name, detail(unusedMove))
+	}
+
 	shared := slices.ContainsFunc(r.hello.Disks, func(d wire.Disk) bool { return d.Backing != nil })
 	if r.disks.Since() == nil && len(r.hello.Disks) > 0 && !shared { // Otherwise there is little to copy.
 		r.takeFromOlder()
+	} else if shared && r.resync == protocol.ResyncFull {
+		r.cause.cannotCompare("a guest with an overlay on shared storage is not compared")
 	}
 	return nil
 }
 
-// openCopy opens the copy that a session or a seed writes to, and claims the space for it. A seed is refused unless it
-// fits. A session is not, because the sizes in its hello are only upper bounds. The caller must close disks that are
-// returned with an error.
-func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol.Resync, err error) {
+// openCopy is openCopyAndExplain for a seed, whose cause is only logged.
+func (h *Host) openCopy(hello wire.Hello) (*storage.Disks, protocol.Resync, error) {
+	var cause resyncCause
+	disks, resync, err := h.openCopyAndExplain(hello, &cause)
+	if err == nil && hello.Seed {
+		h.node.Log.Info("receiving a seed", "domain", hello.Domain, "resync", resync, "cause", cause.text)
+	}
+	return disks, resync, err
+}
+
+// openCopyAndExplain opens the copy that a session or a seed writes to, and claims the space for it. A seed is refused
+// unless it fits. A session is not, because the sizes in its hello are only upper bounds. The caller must close disks
+// that are returned with an error. cause is set unless the copy is resumed from a dirty bitmap.
+func (h *Host) openCopyAndExplain(
+	hello wire.Hello, cause *resyncCause,
+) (disks *storage.Disks, resync protocol.Resync, err error) {
 	store, guest := h.node.Disks(), guestIn(hello)
 	if err := h.node.Storage.Failed(h.node.DiskDir); err != nil && len(hello.Disks) > 0 {
 		return nil, "", err
@@ -57,6 +78,9 @@ func (h *Host) openCopy(hello wire.Hello) (disks *storage.Disks, resync protocol
 	if err != nil {
 		claim.Release()
 		return nil, "", err
+	}
+	if resync == protocol.ResyncFull || resync == protocol.ResyncResume {
+		*cause = p.cause
 	}
 
 	reused := disks != nil

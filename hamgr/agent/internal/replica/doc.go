@@ -5,7 +5,7 @@
 // Start with slot.go, and then read replica.go. The next sections name the file of each step. These files manage the
 // copies in disk_dir:
 //
-//	choosing a copy  disks.go, plan.go, reuse.go, resyncsource.go, handover.go
+//	choosing a copy  disks.go, plan.go, reuse.go, resyncsource.go, resynccause.go, handover.go
 //	free space       space.go, reclaim.go, failedattempt.go
 //	stale replicas   offers.go, withdraw.go, retryboot.go
 //	deleting         janitor.go, tidy.go, retention.go, delete.go
@@ -27,8 +27,9 @@
 //  1. Opening. A primary connects, and the cluster's state confirms that this is its backup host. The slot releases any
 //     older replica, opens the disks for the cheapest resync, and starts the standby (admission.go, open.go).
 //  2. Receiving. The connection stages each checkpoint, commits it and acknowledges it (receiver.go). It owns nothing
-//     but its socket. Beside it, the disks are flushed regularly (flush.go), and a trial load proves that QEMU can load
-//     a checkpoint (trialload.go). The standby receives its firmware and video memory in advance (preload.go).
+//     but its socket and the writer of the first copy (firstpages.go). Beside it, the disks are flushed regularly
+//     (flush.go), and a trial load proves that QEMU can load a checkpoint (trialload.go). The standby receives its
+//     firmware and video memory in advance (preload.go).
 //  3. Waiting. The end of the connection decides nothing, because the primary may have failed or merely given this
 //     replica up. The replica stays as it is until the managers have decided.
 //  4. Restoring. The managers have made this host the primary. A restore takes the replica over (restore.go). It

@@ -49,7 +49,7 @@ func (r *replica) open() error {
 	}
 
 	if len(h.Disks) > 0 {
-		r.log.Info("receiving the guest's disks", "resync", r.resync, "generation", h.Generation)
+		r.log.Info("receiving the guest's disks", "resync", r.resync, "generation", h.Generation, "cause", r.cause.text)
 		r.flushers.Go(r.flushDisks)
 		r.seeder = seed.NewSender(r.node, h, r.disks, r.log)
 		r.flushers.Go(func() { r.seeder.Run(r.ctx) })

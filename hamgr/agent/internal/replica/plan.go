@@ -39,6 +39,8 @@ type plan struct {
 	space     func(dir string) (storage.Space, error)
 	usage     func(storage.Info, storage.FileSystem) uint64
 	freeing   func(storage.FileSystem) bool // reports whether a deletion there has not finished yet
+
+	cause resyncCause // see passOver
 }
 
 // planFor lists the guest's copies. The plan does not notice later changes of that list.
@@ -49,7 +51,7 @@ func (h *Host) planFor(hello wire.Hello, claim *storage.Claim, last failedAttemp
 		return nil, err
 	}
 	return &plan{
-		hello: hello, dir: h.node.Disks().CopyDir(g, hello.Generation), last: last,
+		hello: hello, dir: h.node.Disks().CopyDir(g, hello.Generation), last: last, cause: noCopy(h.node.Name),
 		copies:    slices.DeleteFunc(copies, func(c diskstore.Copy) bool { return h.checkPools(c) != nil }),
 		known:     h.node.Cluster.State().DiskCopies(g.Name, g.UUID),
 		preferred: sync.OnceValue(func() storage.Pools { return h.Place(h.ctx, h.node, g, hello.Disks) }),

@@ -40,6 +40,7 @@ type replica struct {
 	conn     net.Conn // of the session; nil if the replica was opened from disk_dir
 	disks    *storage.Disks
 	resync   protocol.Resync
+	cause    resyncCause
 	seeder   *seed.Sender     // copies the disks to the next backup host on request
 	standby  *standby.Standby // nil in restart mode
 	qemu     qemu             // controls standby

@@ -31,6 +31,7 @@ func (r *replica) takeFromOlder() {
 	for _, older := range images {
 		if err := r.host.checkSource(older.Path); err != nil {
 			r.log.Info("the older disks on this host cannot be read", "cause", err)
+			r.cause.cannotCompare("the older disks there could not be read" + detail(err))
 			return
 		}
 	}
@@ -38,13 +39,19 @@ func (r *replica) takeFromOlder() {
 	switch older, err := r.openImages(images); {
 	case err != nil:
 		r.log.Info("no older copy can be used for a checksum resync", "cause", cmp.Or(unlisted, err))
+		if r.resync == protocol.ResyncFull {
+			r.cause.cannotCompare("no image there could be compared")
+		}
 	case h != nil:
 		r.disks.TakeUnchanged(older, new(h.Moment()), h.Files)
-		r.resync = protocol.ResyncLocal
+		r.resync, r.cause = protocol.ResyncLocal, resyncCause{}
 	default:
 		r.disks.TakeFrom(older)
 		if r.resync == protocol.ResyncFull {
 			r.resync = protocol.ResyncChecksum
+		}
+		if !r.cause.hasDisks { // These are the user's own images.
+			r.cause = untracked(r.node.Name)
 		}
 	}
 }

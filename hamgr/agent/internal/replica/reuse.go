@@ -10,13 +10,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
-	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // This file finds an existing copy that the next session or seed can continue, and opens it.
 
-// reusableCopies returns the guest's copies that may be continued in dir. The others stay as they are.
-func (h *Host) reusableCopies(hello wire.Hello, dir string) (reusable []diskstore.Copy, _ error) {
+// reusableCopies returns the guest's copies that may be continued. The others stay as they are.
+func (h *Host) reusableCopies(p *plan) (reusable []diskstore.Copy, _ error) {
+	hello, dir := p.hello, p.dir
 	copies, err := h.copiesOf(guestIn(hello))
 	if err != nil {
 		return nil, err
@@ -28,6 +28,11 @@ func (h *Host) reusableCopies(hello wire.Hello, dir string) (reusable []diskstor
 			return nil, err
 		case err != nil:
 			h.node.Log.Info("an older copy cannot be reused", "domain", hello.Domain, "dir", c.Dir, "cause", err)
+			p.passOver(c, unusable("the storage of the copy on %s was unavailable%s", h.node.Name, detail(err)))
+		case c.Role != core.RoleReplica:
+			p.passOver(c, whyNotResumed(h.node.Name, c, hello, nil))
+		case !p.reuses(c):
+			p.passOver(c, unusable("%s lacked the space to update its copy, or had failed to do so", h.node.Name))
 		default:
 			reusable = append(reusable, c)
 		}
@@ -43,17 +48,15 @@ func (h *Host) reuseCopy(p *plan) (*storage.Disks, protocol.Resync, error) {
 	dirs.Lock()
 	defer dirs.Unlock()
 	h.endSnapshotsOf(hello.Domain)
-	copies, err := h.reusableCopies(hello, dir)
+	copies, err := h.reusableCopies(p)
 	if err != nil {
 		return nil, "", err
 	}
-	copies = slices.DeleteFunc(copies, func(c diskstore.Copy) bool {
-		return c.Role != core.RoleReplica || !p.reuses(c)
-	})
 
 	resume := &storage.Resume{Known: hello.Known, Dir: dir, Last: hello.Last}
 	for _, c := range slices.Backward(copies) {
 		if len(hello.Known) == 0 || c.State == core.CopyFailed || c.State == core.CopyUnknown {
+			p.passOver(c, whyNotResumed(h.node.Name, c, hello, nil))
 			continue
 		}
 		options := storage.OpenOptions{Session: hello.Session, Disks: hello.Disks, Resume: resume}
@@ -65,6 +68,7 @@ func (h *Host) reuseCopy(p *plan) (*storage.Disks, protocol.Resync, error) {
 			return disks, protocol.ResyncBitmap, err
 		}
 		h.node.Log.Info("a bitmap resync is not possible", "domain", hello.Domain, "cause", err)
+		p.passOver(c, whyNotResumed(h.node.Name, c, hello, err))
 	}
 	if hello.Last {
 		return nil, "", errors.New("the replica that the guest's last writes belong to is no longer usable")

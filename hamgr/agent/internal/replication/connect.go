@@ -47,8 +47,10 @@ func (s *Session) Connect(notBefore time.Time) error {
 
 	hello := wire.Hello{Disks: node.WireDisks(volumes), Boot: l.policy.Mode == core.ModeRestart, AwaitsTrial: true}
 	hello.Grants = true
+	var tracked diskmirror.Tracked
 	if len(volumes) > 0 {
-		hello.Session, hello.Known = rand.Text(), s.guest.Disks.TrackedSince(l.ctx, volumes)
+		tracked = s.guest.Disks.Tracked(l.ctx, volumes)
+		hello.Session, hello.Known = rand.Text(), tracked.Since
 	}
 	for _, v := range volumes {
 		hello.Suspect = hello.Suspect || l.node.Storage.Suspects(v.Image.Path)
@@ -66,6 +68,9 @@ func (s *Session) Connect(notBefore time.Time) error {
 		return l.rootCause(fmt.Errorf("backup host %s: %w", l.policy.Backup, err))
 	}
 
+	if len(volumes) > 0 {
+		s.reportResync(tracked)
+	}
 	s.assemble(hello.Session, volumes)
 	l.workers.Go(s.definitions.run)
 	return nil

@@ -36,7 +36,7 @@
 // Start with session.go, and then read checkpoints.go.
 //
 //	connecting    connect.go, foreignjob.go, prepare.go, link.go
-//	initial sync  memory*.go, lastpass.go, copylimit.go, sync*.go
+//	initial sync  memory*.go, lastpass.go, copylimit.go, sync*.go, resynccause.go
 //	epochs        mode.go, colo.go, diskwrites.go, epochtimer.go, release.go
 //	other state   input*.go, definition.go, changes.go, firmware.go, flash.go
 //	delays        flowcontrol.go, delay*.go, bottleneck.go, degraded.go, storagewaits.go

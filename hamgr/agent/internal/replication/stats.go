@@ -88,7 +88,7 @@ func (s *Stats) session(on bool) {
 	if on {
 		s.sessions++
 	} else {
-		s.now.SyncPercent, s.now.Throttled, s.now.Bottleneck = 0, false, ""
+		s.now.SyncPercent, s.now.Throttled, s.now.Bottleneck, s.now.Resync = 0, false, "", nil
 	}
 }
 
