@@ -135,6 +135,32 @@ func TestDepthFollowsTheDevice(t *testing.T) {
 	}
 }
 
+func TestOptionsShortenTheQueue(t *testing.T) {
+	for _, c := range []struct {
+		pipeline       Pipeline
+		parallel, want int
+		took           time.Duration
+	}{
+		{Pipeline{MaxDepth: 3}, 32, 3, time.Millisecond},
+		{Pipeline{MaxDepth: 6}, 32, 6, time.Millisecond},
+		{Pipeline{Brief: true}, 32, Depth, 20 * time.Millisecond},
+		{Pipeline{Brief: true}, 1, 4, 2 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d, most := make(device, c.parallel), 0
+			for i := range 200 {
+				check.Must(t, c.pipeline.Go(func() error { return d.serve(c.took) }, nil))
+				if synctest.Wait(); i > 100 || c.parallel > 1 {
+					most = max(most, len(c.pipeline.pending))
+				}
+			}
+			if check.Must(t, c.pipeline.Wait()); most != c.want {
+				t.Errorf("%+v: got %d requests in flight, want %d", c.pipeline, most, c.want)
+			}
+		})
+	}
+}
+
 func TestJobRestsOnlyAsMuchAsTheGuestsNeed(t *testing.T) {
 	for _, c := range []struct {
 		name                 string

@@ -4,12 +4,16 @@
 // the job rest while it measurably slows a guest down. Each belongs to one goroutine at a time.
 package inflight
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// Depth is the largest number of requests in flight. With requests of at most RequestSize bytes, it bounds the memory
 	// of a job. It leaves one of the 16 requests that QEMU's NBD server takes at a time for other questions.
-	Depth       = 15
+	Depth = 15
+	// RequestSize is the largest number of bytes in an ordinary request.
 	RequestSize = 1 << 20
 
 	initialDepth = 4
@@ -17,11 +21,18 @@ const (
 	// The depth shrinks while requests take longer than both maxQueueing and slowFactor times a request that had no other
 	// ahead of it. Another program's request then waits for about that long.
 	maxQueueing, slowFactor = 25 * time.Millisecond, 3
+	// These replace them in a Brief pipeline.
+	briefQueueing, briefFactor = 8 * time.Millisecond, 2
 )
 
 // Pipeline runs requests concurrently, and completes them in order. The zero value is ready to use, and so is one
 // whose Wait or Close has returned. It keeps what it has learned about the device.
 type Pipeline struct {
+	// MaxDepth replaces Depth unless it is 0. It bounds the memory of requests that are larger than RequestSize.
+	MaxDepth int
+	// Brief gives up some speed for a shorter queue. Set it if a guest has to wait for all requests in flight.
+	Brief bool
+
 	pending []*request // the oldest first
 	depth   int
 	alone   time.Duration // the latency of the last request that had no other ahead of it
@@ -32,6 +43,7 @@ type request struct {
 	err      error         // valid once ended is closed
 	took     time.Duration // likewise
 	first    bool          // no other was in flight when it began
+	place    int           // one more than the number of requests that the device was working on then
 	complete []func() error
 }
 
@@ -43,23 +55,26 @@ func (p *Pipeline) Go(work, complete func() error) error {
 	if p.depth == 0 {
 		p.depth = initialDepth
 	}
-	for len(p.pending) >= p.depth {
+	for len(p.pending) >= min(p.depth, p.maxDepth()) {
 		if err := p.completeOldest(); err != nil {
 			return err
 		}
 	}
 
-	r := &request{ended: make(chan struct{}), first: len(p.pending) == 0}
+	r := &request{ended: make(chan struct{}), first: len(p.pending) == 0, place: p.running() + 1}
 	if complete != nil {
 		r.complete = append(r.complete, complete)
 	}
 	p.pending = append(p.pending, r)
+	started := make(chan struct{})
 	go func() {
 		defer close(r.ended)
 		began := time.Now()
+		close(started)
 		r.err = work()
 		r.took = time.Since(began)
 	}()
+	<-started // The runtime would start the newest goroutine first, and make a hard disk seek back and forth.
 	return nil
 }
 
@@ -94,18 +109,44 @@ func (p *Pipeline) Close() {
 	p.pending = nil
 }
 
+func (p *Pipeline) maxDepth() int { return cmp.Or(p.MaxDepth, Depth) }
+
+func (p *Pipeline) running() (n int) {
+	for _, r := range p.pending {
+		select {
+		case <-r.ended:
+		default:
+			n++
+		}
+	}
+	return n
+}
+
+// adapt sets the depth after a request has ended.
+func (p *Pipeline) adapt(r *request) {
+	if r.first {
+		p.alone = r.took
+	}
+	switch {
+	case p.Brief: // Single steps would overshoot, because a latency is known only a whole queue later.
+		limit := max(briefQueueing, briefFactor*p.alone)
+		fits := int(time.Duration(r.place) * limit / max(r.took, 1))
+		if fits > p.depth || r.took > limit {
+			p.depth = min(p.depth+1, fits)
+		}
+	case r.took > max(maxQueueing, slowFactor*p.alone):
+		p.depth--
+	default:
+		p.depth++
+	}
+	p.depth = min(max(p.depth, 1), p.maxDepth())
+}
+
 func (p *Pipeline) completeOldest() error {
 	r := p.pending[0]
 	<-r.ended
 	p.pending[0], p.pending = nil, p.pending[1:]
-	if r.first {
-		p.alone = r.took
-	}
-	if r.took > max(maxQueueing, slowFactor*p.alone) {
-		p.depth = max(p.depth-1, 1)
-	} else {
-		p.depth = min(p.depth+1, Depth)
-	}
+	p.adapt(r)
 
 	err := r.err
 	for i := 0; err == nil && i < len(r.complete); i++ {
