@@ -44,9 +44,9 @@ func (v *View) NextData(disk int, first uint64, backing io.ReaderAt) (uint64, er
 	if err := v.check(disk, first, 0); err != nil {
 		return first, err
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.buffer == nil {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	if v.closed {
 		return first, os.ErrClosed
 	}
 	next, _, err := backingData(v.replica.disks[disk], backing)(first)

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"sync"
 
+	"github.com/hamgr/hamgr/internal/buffers"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -17,37 +19,57 @@ type sectors [Block / cluster]uint32
 
 var blockPool = sync.Pool{New: func() any { return new([Block]byte) }}
 
-// fillIn reads the sectors that an overlay lacks from its backing image.
-func fillIn(data []byte, has sectors, under io.ReaderAt, at int64) error {
-	buf := blockPool.Get().(*[Block]byte)
-	defer blockPool.Put(buf)
-	n, err := under.ReadAt(buf[:len(data)], at)
+// fillIn reads the sectors that an overlay lacks in consecutive blocks from its backing image.
+func fillIn(data []byte, has []sectors, under io.ReaderAt, at int64) error {
+	buf := buffers.Get(len(data))
+	defer buffers.Put(buf)
+	n, err := under.ReadAt(buf, at)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read the backing image at offset %d: %w", at, err)
 	}
 	clear(buf[n:])
-	for i := 0; i*sector < len(data); i++ {
-		if has[i/32]>>(i%32)&1 == 0 {
-			copy(data[i*sector:], buf[i*sector:][:sector])
+	for offset := 0; offset < len(data); offset += sector {
+		if i := offset % Block / sector; has[offset/Block][i/32]>>(i%32)&1 == 0 {
+			copy(data[offset:], buf[offset:][:sector])
 		}
 	}
 	return nil
 }
 
-// readBlock reads a block of a disk's file with readAt. For an overlay, it also returns which sectors the overlay
-// holds.
-func readBlock(readAt func([]byte, int64) error, disk wire.Disk, block uint64, data []byte) (has sectors, err error) {
+// readBlocks reads consecutive blocks of a disk's file with readAt. For an overlay, it also returns which sectors of
+// each block the overlay holds.
+func readBlocks(readAt func([]byte, int64) error, disk wire.Disk, first uint64, data []byte) ([]sectors, error) {
+	has := make([]sectors, divideUp(uint64(len(data)), Block))
 	if disk.Backing == nil {
-		return has, readAt(data, int64(block*Block))
+		return has, readAt(data, int64(first*Block))
 	}
+	const perBlock = len(sectors{})
 	l, entries := layoutOf(disk.Size), make([]byte, divideUp(uint64(len(data)), cluster)*tableEntry)
-	if err := readAt(entries, int64(l.l2*cluster+block*uint64(len(has))*tableEntry)); err != nil {
+	if err := readAt(entries, int64(l.l2*cluster+first*uint64(perBlock)*tableEntry)); err != nil {
 		return has, err
 	}
 	for i := range len(entries) / tableEntry {
-		has[i] = uint32(be.Uint64(entries[i*tableEntry+8:]))
+		has[i/perBlock][i%perBlock] = uint32(be.Uint64(entries[i*tableEntry+8:]))
 	}
-	return has, readAt(data, int64(l.data*cluster+block*Block))
+	return has, readAt(data, int64(l.data*cluster+first*Block))
+}
+
+// bytesIn returns the length of n blocks of a disk from first on.
+func bytesIn(disk wire.Disk, first, n uint64) uint64 { return min(n*Block, disk.Size-first*Block) }
+
+// runsOf yields the first block and the number of blocks of each sequence of consecutive ones.
+func runsOf(blocks []uint64) iter.Seq2[uint64, uint64] {
+	return func(yield func(first, n uint64) bool) {
+		for start, i := 0, 1; i <= len(blocks); i++ {
+			if i < len(blocks) && blocks[i] == blocks[i-1]+1 {
+				continue
+			}
+			if !yield(blocks[start], uint64(i-start)) {
+				return
+			}
+			start = i
+		}
+	}
 }
 
 // readSparse is like ReadAt, but skips holes, because reading them would fill the page cache with zeroes.

@@ -1,12 +1,16 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -38,6 +42,7 @@ type Snapshot struct {
 	// a later write hides it.
 	watched []*diskFile
 	freed   sync.Once
+	writes  atomic.Uint64
 
 	mu    sync.Mutex           // guards what follows
 	has   []map[uint64]sectors // for each disk, the blocks that were saved
@@ -122,37 +127,99 @@ func (s *Snapshot) Read(buf *[Block]byte, disk int, block uint64, under io.Reade
 		return nil, err
 	}
 
-	// The block is looked up after the read. If it is still not saved, the read has seen its old content.
-	data, has, readErr := s.readLive(buf, disk, block)
-	if err := s.watched[disk].checkRollback(); err != nil {
-		return nil, err
-	}
-	before, saved, err := s.lookUp(disk, block)
-	if err != nil {
-		return nil, err
-	}
-	if saved {
-		has = before
-		readErr = readSparse(s.saved[disk], data, int64(block*Block))
-		// The saved blocks are freed if the snapshot ends meanwhile.
-		if _, _, err := s.lookUp(disk, block); err != nil {
+	data := buf[:bytesIn(s.of.disks[disk], block, 1)]
+	return data, s.readRun(data, disk, block, under)
+}
+
+// ReadBlocks is like Read for blocks of at most 1 MiB in all, which the device reads in parallel. It stores them in
+// buf without gaps. Blocks that were not in the page cache stay there only with keepCached.
+func (s *Snapshot) ReadBlocks(
+	buf []byte, disk int, blocks []uint64, under io.ReaderAt, keepCached bool,
+) ([]byte, error) {
+	for _, block := range blocks {
+		if err := s.of.checkRange(disk, block, 1); err != nil {
 			return nil, err
 		}
 	}
-
-	if readErr != nil || s.live[disk].overlay == nil {
-		return data, readErr
+	// This waits for a commit that is in progress. On XFS, each of its writes would wait for the reads of the file.
+	s.of.mu.Lock()
+	s.of.mu.Unlock() //nolint:staticcheck // Only the wait is needed.
+	if fetched := s.readAhead(disk, blocks); !keepCached {
+		defer dropFromCache(fetched)
 	}
-	return data, fillIn(data, has, under, int64(block*Block))
+
+	var length uint64
+	for first, n := range runsOf(blocks) {
+		run := buf[length:][:bytesIn(s.of.disks[disk], first, n)]
+		if err := s.readRun(run, disk, first, under); err != nil {
+			return nil, err
+		}
+		length += uint64(len(run))
+	}
+	return buf[:length], nil
 }
 
-// readLive reads a block of the replica into buf. The last block of a disk may be shorter.
-func (s *Snapshot) readLive(buf *[Block]byte, disk int, block uint64) (data []byte, has sectors, err error) {
-	data = buf[:min(Block, s.of.disks[disk].Size-block*Block)]
-	readAt := func(p []byte, at int64) error { return readSparse(s.live[disk].File, p, at) }
-	has, err = readBlock(readAt, s.of.disks[disk], block, data)
-	return data, has, err
+// readAhead starts to read those of the blocks that are not holes in the replica. It returns the parts that were not in
+// the page cache.
+func (s *Snapshot) readAhead(disk int, blocks []uint64) (fetched []filePart) {
+	f, d := s.live[disk], s.of.disks[disk]
+	used := slices.DeleteFunc(slices.Clone(blocks), func(block uint64) bool { return nextBlock(f.File, d, block) != block })
+	for first, n := range runsOf(used) {
+		if part := (filePart{f, f.place(first * Block), int64(bytesIn(d, first, n))}); part.start() {
+			fetched = append(fetched, part)
+		}
+	}
+	return fetched
 }
+
+func dropFromCache(parts []filePart) {
+	for _, p := range parts {
+		_ = p.file.control("advise on", func(fd int) error { return unix.Fadvise(fd, p.at, p.length, unix.FADV_DONTNEED) })
+	}
+}
+
+// readRun fills data with consecutive blocks.
+func (s *Snapshot) readRun(data []byte, disk int, first uint64, under io.ReaderAt) error {
+	var has []sectors
+	for block := range slices.Chunk(data, Block) {
+		own, err := s.readOwn(block, disk, first+uint64(len(has)))
+		if err != nil {
+			return err
+		}
+		has = append(has, own)
+	}
+	if s.live[disk].overlay == nil {
+		return nil
+	}
+	return fillIn(data, has, under, int64(first*Block))
+}
+
+// readOwn reads a block without the sectors that come from a backing image.
+func (s *Snapshot) readOwn(data []byte, disk int, block uint64) (sectors, error) {
+	// The block is looked up after the read. If it is still not saved, the read has seen its old content.
+	has, readErr := s.readLive(data, disk, block)
+	if err := s.watched[disk].checkRollback(); err != nil {
+		return has, err
+	}
+	before, saved, err := s.lookUp(disk, block)
+	if err != nil || !saved {
+		return has, cmp.Or(err, readErr)
+	}
+
+	readErr = readSparse(s.saved[disk], data, int64(block*Block))
+	_, _, err = s.lookUp(disk, block) // The saved blocks are freed if the snapshot ends meanwhile.
+	return before, cmp.Or(err, readErr)
+}
+
+// readLive reads a block of the replica.
+func (s *Snapshot) readLive(data []byte, disk int, block uint64) (sectors, error) {
+	readAt := func(p []byte, at int64) error { return readSparse(s.live[disk].File, p, at) }
+	has, err := readBlocks(readAt, s.of.disks[disk], block, data)
+	return has[0], err
+}
+
+// Writes returns the number of the guest's writes that were committed since the snapshot began.
+func (s *Snapshot) Writes() uint64 { return s.writes.Load() }
 
 // end makes all further reads fail with the given cause, and frees the saved blocks.
 func (s *Snapshot) end(cause error) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // committer commits one epoch after another.
@@ -57,6 +58,7 @@ func TestSnapshotsIgnoreLaterCommits(t *testing.T) {
 			copies[s] = bytes.Clone(now)
 		}
 
+		blocks := rapid.SliceOfN(rapid.Uint64Range(0, size/Block), 0, 6).Draw(r, "blocks")
 		for s, want := range copies {
 			var got []byte
 			for block := range divideUp(size, Block) {
@@ -66,6 +68,15 @@ func TestSnapshotsIgnoreLaterCommits(t *testing.T) {
 			}
 			if !bytes.Equal(got, want) {
 				r.Fatalf("the snapshot of epoch %d has changed", s.Epoch)
+			}
+
+			var wantBlocks []byte
+			for _, block := range blocks {
+				wantBlocks = append(wantBlocks, want[block*Block:min((block+1)*Block, size)]...)
+			}
+			got, err := s.ReadBlocks(make([]byte, len(wantBlocks)), 0, blocks, under, false)
+			if err != nil || !bytes.Equal(got, wantBlocks) || s.Writes() != c.epoch-s.Epoch {
+				r.Fatalf("epoch %d: got %v, other data or the wrong number of later writes, %d", s.Epoch, err, s.Writes())
 			}
 		}
 	})
@@ -137,6 +148,9 @@ func TestSnapshotLimits(t *testing.T) {
 	if _, err := s.Read(new([Block]byte), 1, 2, nil); err == nil {
 		t.Error("got a block beyond the end of the disk")
 	}
+	if _, err := s.ReadBlocks(make([]byte, 2*Block), 1, []uint64{1, 2}, nil, false); err == nil {
+		t.Error("got blocks beyond the end of the disk")
+	}
 	check.Must(t, s.save(wire.DiskWrite{Offset: 1, Data: []byte{}}, late))
 	if err := s.save(data(0, 0, 'b', sector), late); err == nil || !strings.Contains(err.Error(), "faster") {
 		t.Errorf("got %v after the deadline, want an error that blames the speed", err)
@@ -153,5 +167,31 @@ func TestEvictedSnapshotHasFreedItsSpace(t *testing.T) {
 	before, on := Room(l.root), FileSystemOf(l.root)
 	if !l.space.Load().freeOn(on) || Room(l.root) <= before || l.space.Load().freeOn(on) {
 		t.Errorf("got %d free bytes after %d, want one eviction that frees the saved blocks", Room(l.root), before)
+	}
+}
+
+func TestSnapshotCachesOnlyWhatIsNeeded(t *testing.T) {
+	d, err := CreateDisks(filepath.Join(t.TempDir(), "1"), "s1", []wire.Disk{{Target: "vda", Size: 8 * Block}})
+	check.Must(t, err)
+	defer d.Discard()
+	(&committer{Disks: d}).commit(t, data(0, Block, 1, 2*Block), data(0, 6*Block, 2, Block))
+	s, err := d.Snapshot()
+	check.Must(t, err)
+	defer s.Close()
+
+	// Blocks 1 and 2 seem to be missing from the page cache.
+	readAhead := [][3]uint64{{1, 2, unix.FADV_WILLNEED}, {6, 1, unix.FADV_WILLNEED}}
+	for keep, want := range map[bool][][3]uint64{true: readAhead, false: append(readAhead, [3]uint64{1, 2, unix.FADV_DONTNEED})} {
+		var got [][3]uint64
+		check.Must(t, inject.Calls([]int32{unix.SYS_FADVISE64, unix.SYS_PREADV2}, func(n inject.Notification) unix.Errno {
+			if n.Call == unix.SYS_FADVISE64 {
+				got = append(got, [3]uint64{n.Args[1] / Block, n.Args[2] / Block, n.Args[3]})
+				return 0
+			}
+			return map[bool]unix.Errno{true: unix.EAGAIN, false: unix.EBUSY}[n.Args[3] < 3*Block]
+		}, func() { _, err = s.ReadBlocks(make([]byte, 5*Block), 0, []uint64{0, 1, 2, 5, 6}, nil, keep) }))
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("keep = %t: got the advice %v (%v), want %v", keep, got, err, want)
+		}
 	}
 }

@@ -28,6 +28,7 @@ func (d *Disks) saveForSnapshots(frames [][]byte) {
 }
 
 func (s *Snapshot) save(write wire.DiskWrite, deadline time.Time) error {
+	s.writes.Add(1)
 	for w := range effective(write, s.live[write.Disk]) {
 		for block := w.Offset / Block; w.Length > 0 && block <= (w.Offset+w.Length-1)/Block; block++ {
 			_, saved, err := s.lookUp(w.Disk, block)
@@ -52,7 +53,8 @@ func (s *Snapshot) saveBlock(disk int, block uint64, deadline time.Time) error {
 	}
 	buf := blockPool.Get().(*[Block]byte)
 	defer blockPool.Put(buf)
-	data, has, err := s.readLive(buf, disk, block)
+	data := buf[:bytesIn(s.of.disks[disk], block, 1)]
+	has, err := s.readLive(data, disk, block)
 	if err != nil {
 		return err
 	}

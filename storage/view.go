@@ -6,10 +6,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -26,9 +30,9 @@ var unreadable = wire.Sum(bytes.Repeat([]byte{0xff}, len(wire.Sum{})))
 type View struct {
 	replica *Disks
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.RWMutex // guards what follows; reads share it
 	files  []*os.File
-	buffer []byte // one block, aligned to a page; nil after Close
+	closed bool
 }
 
 // View opens a view of the disks. Errors: ErrEmpty, ErrBroken, ErrMerging, ErrReplicaEnded.
@@ -36,12 +40,7 @@ func (d *Disks) View() (*View, error) {
 	if err := d.viewable(); err != nil {
 		return nil, err
 	}
-	buffer, err := unix.Mmap(-1, 0, Block, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
-	if err != nil {
-		return nil, fmt.Errorf("allocate a buffer for direct reads: %w", err)
-	}
-
-	v := &View{replica: d, buffer: buffer}
+	v := &View{replica: d}
 	for i := range d.disks {
 		f, err := safepath.OpenFile(DataOf(d.Path(i)), os.O_RDONLY|unix.O_DIRECT, 0)
 		if errors.Is(err, unix.EINVAL) { // The file system has no direct I/O, such as tmpfs before Linux 6.6.
@@ -92,43 +91,54 @@ func (v *View) Blocks(disk int, first, count uint64, backing io.ReaderAt, visit 
 	if err := v.check(disk, first, count); err != nil {
 		return err
 	}
-	d := v.replica.disks[disk]
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.buffer == nil {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	if v.closed {
 		return os.ErrClosed
 	}
 
-	for block := first; block < first+count; block++ {
-		data, err := v.read(disk, block, backing)
-		if err != nil {
-			return fmt.Errorf("read block %d of disk %s: %w", block, d.Target, err)
-		}
-		if err := visit(data); err != nil {
+	const perRead = inflight.RequestSize / Block
+	for end := first + count; first < end; first += perRead {
+		if err := v.read(disk, first, min(perRead, end-first), backing, visit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// read returns a block in v.buffer, or nil if the device cannot read it. The caller holds v.mu.
-func (v *View) read(disk int, block uint64, backing io.ReaderAt) ([]byte, error) {
+// read passes the blocks of one request to visit. The caller holds v.mu.
+func (v *View) read(disk int, first, count uint64, backing io.ReaderAt, visit func(data []byte) error) error {
 	d := v.replica.disks[disk]
-	data := v.buffer[:min(Block, d.Size-block*Block)]
-	has, err := readBlock(func(p []byte, at int64) error { return v.readAt(disk, p, at) }, d, block, data)
-	if errors.Is(err, unix.EIO) {
-		return nil, nil
+	data, release := alignedBuffer(bytesIn(d, first, count))
+	defer release()
+	has, err := readBlocks(func(p []byte, at int64) error { return v.readAt(disk, p, at) }, d, first, data)
+	switch {
+	case errors.Is(err, unix.EIO) && count == 1:
+		return visit(nil)
+	case errors.Is(err, unix.EIO): // A bad sector must not make the other blocks unreadable.
+		for block := range count {
+			if err := v.read(disk, first+block, 1, backing, visit); err != nil {
+				return err
+			}
+		}
+		return nil
+	case err == nil && d.Backing != nil:
+		err = fillIn(data, has, backing, int64(first*Block))
 	}
 	if err != nil {
-		return nil, err
+		return fmt.Errorf("read block %d of disk %s: %w", first, d.Target, err)
 	}
 
-	if d.Backing == nil {
-		return data, nil
+	for block := range slices.Chunk(data, Block) {
+		if err := visit(block); err != nil {
+			return err
+		}
 	}
-	return data, fillIn(data, has, backing, int64(block*Block))
+	return nil
 }
 
+// check also waits for a commit that is in progress. A write waits for the direct reads of its file, so new reads
+// between the writes of a commit would add the device's latency to each of them.
 func (v *View) check(disk int, first, count uint64) error {
 	if err := v.replica.checkRange(disk, first, count); err != nil {
 		return err
@@ -136,28 +146,40 @@ func (v *View) check(disk int, first, count uint64) error {
 	return v.replica.viewable()
 }
 
-// readAt reads a part of a file through v.buffer. What lies beyond the end of the file reads as zeroes.
+// readAt reads a part of a file. What lies beyond the end of the file reads as zeroes.
 func (v *View) readAt(disk int, p []byte, at int64) error {
-	skip := uint64(at) % directAlignment
-	aligned := v.buffer[:divideUp(skip+uint64(len(p)), directAlignment)*directAlignment]
+	if skip := uint64(at) % directAlignment; skip != 0 || len(p)%directAlignment != 0 || untilAligned(p) != 0 {
+		aligned, release := alignedBuffer(divideUp(skip+uint64(len(p)), directAlignment) * directAlignment)
+		defer release()
+		err := v.readAt(disk, aligned, at-int64(skip))
+		copy(p, aligned[skip:])
+		return err
+	}
 	return control(v.files[disk], "read", func(fd int) error {
 		// ReadAt would follow a short read at the end of the file with a second one, which is not aligned.
-		n, err := unix.Pread(fd, aligned, at-int64(skip))
-		clear(aligned[max(n, 0):])
-		copy(p, aligned[skip:])
+		n, err := unix.Pread(fd, p, at)
+		clear(p[max(n, 0):])
 		return err
 	})
 }
 
-// Close releases the view. It waits for a read that is in progress.
+// alignedBuffer returns a buffer for direct reads, and a function that offers it for reuse.
+func alignedBuffer(length uint64) (data []byte, release func()) {
+	b := buffers.Get(int(length + directAlignment))
+	return b[untilAligned(b):][:length], func() { buffers.Put(b) }
+}
+
+// untilAligned returns the distance from the start of b to the next address that suits direct reads.
+func untilAligned(b []byte) uintptr {
+	return -uintptr(unsafe.Pointer(unsafe.SliceData(b))) % directAlignment
+}
+
+// Close releases the view. It waits for the reads that are in progress.
 func (v *View) Close() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, f := range v.files {
 		f.Close()
 	}
-	if v.buffer != nil {
-		_ = unix.Munmap(v.buffer) // It fails only for memory that Mmap has not returned.
-	}
-	v.files, v.buffer = nil, nil
+	v.files, v.closed = nil, true
 }

@@ -8,10 +8,12 @@ import (
 	"slices"
 	"testing"
 
+	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // TestViewFollowsCommits checks that a view has the checksums of the last commit, for raw disks and for overlays.
@@ -101,5 +103,43 @@ func TestViewReadsZeroesBeyondTheEndOfAFile(t *testing.T) {
 	got := make([]byte, sector)
 	if err := errors.Join(v.readAt(0, got, 0), v.readAt(0, got, 2*Block)); err != nil || !wire.IsZero(got) {
 		t.Errorf("got %.8q (%v), want zeroes", got, err)
+	}
+}
+
+func TestBadSectorIsConfinedToItsBlock(t *testing.T) {
+	const blocks = 18 // They take two reads.
+	d, err := CreateDisks(filepath.Join(t.TempDir(), "1"), "s1", []wire.Disk{{Target: "vda", Size: blocks * Block}})
+	check.Must(t, err)
+	defer d.Discard()
+	c := committer{Disks: d}
+	var want []wire.Sum
+	for block := range uint64(blocks) {
+		w := data(0, block*Block, byte(block+1), Block)
+		c.commit(t, w)
+		want = append(want, wire.SumOf(w.Data))
+	}
+	v, err := d.View()
+	check.Must(t, err)
+	defer v.Close()
+
+	const bad = 5*Block + sector
+	want[bad/Block] = unreadable
+	for _, failure := range []unix.Errno{unix.EIO, unix.ESTALE} {
+		var got []wire.Sum
+		reads := 0
+		check.Must(t, inject.Calls([]int32{unix.SYS_PREAD64}, func(n inject.Notification) unix.Errno {
+			if length, at := n.Args[2], n.Args[3]; length >= Block {
+				if reads++; at <= bad && bad < at+length {
+					return failure
+				}
+			}
+			return 0
+		}, func() { got, err = v.Sums(0, 0, blocks, nil) }))
+		if failure == unix.EIO && (err != nil || !slices.Equal(got, want) || reads != 1+16+1) {
+			t.Errorf("got %x (%v) from %d reads, want %x from 18", got, err, reads, want)
+		}
+		if failure != unix.EIO && !errors.Is(err, failure) {
+			t.Errorf("got %v, want %v", err, failure)
+		}
 	}
 }

@@ -5,14 +5,12 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/sparse"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // Checksums answers a request of a verification from the View.
 func (r *Reader) Checksums(ctx context.Context, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	under, err := r.backing(ctx, q.Disk, q.Count, 0)
+	under, err := r.open(ctx, q.Disk, q.Count, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -25,14 +23,21 @@ func (r *Reader) Checksums(ctx context.Context, q apiv1.ChecksumRequest) (apiv1.
 		return sparse.Encode(next), err
 	}
 
-	sums, err := r.View.Sums(q.Disk, q.First, q.Count, under)
-	if err != nil {
-		return nil, err
+	data := make(apiv1.Octets, q.Count*sumSize)
+	var reads []func() error
+	for done := uint64(0); done < q.Count; done += blocksPerRead {
+		reads = append(reads, func() error {
+			sums, err := r.View.Sums(q.Disk, q.First+done, min(blocksPerRead, q.Count-done), under)
+			for i, sum := range sums {
+				copy(data[(done+uint64(i))*sumSize:], sum[:])
+			}
+			return err
+		})
 	}
-
-	var data apiv1.Octets
-	for _, sum := range sums {
-		data = append(data, sum[:]...)
+	if err := r.runAll(ctx, reads); err != nil {
+		return nil, err
 	}
 	return data, nil
 }
+
+const sumSize = uint64(len(wire.Sum{}))

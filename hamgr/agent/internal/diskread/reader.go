@@ -29,7 +29,9 @@ type Reader struct {
 	Own      *storage.Disks // opened for this reader because the guest is off; otherwise nil
 	Images   []string       // the files under Snapshot, which is not read once their storage has failed
 
-	mu     sync.Mutex            // held during a request; guards what follows
+	reads scheduler
+
+	mu     sync.Mutex            // guards what follows
 	under  map[int]*image.Reader // the backing images of overlays, by disk
 	closed bool
 }
@@ -53,6 +55,13 @@ func (r *Reader) Close() {
 			r.View.Close()
 		}
 	}()
+}
+
+// open is backing for a caller that does not hold r.mu.
+func (r *Reader) open(ctx context.Context, disk int, sums uint64, blocks int) (io.ReaderAt, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.backing(ctx, disk, sums, blocks)
 }
 
 // backing checks a request, and returns the shared image under an overlay, or nil for a raw disk. It opens the image on

@@ -3,9 +3,11 @@ package diskread
 import (
 	"context"
 	"io"
+	"iter"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/buffers"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -14,9 +16,7 @@ import (
 // Read returns the requested checksums of the snapshot followed by the requested blocks, or else which blocks are in
 // use.
 func (r *Reader) Read(ctx context.Context, q apiv1.SnapshotRead) (data apiv1.Octets, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	under, err := r.backing(ctx, q.Disk, q.Sums, len(q.Blocks))
+	under, err := r.open(ctx, q.Disk, q.Sums, len(q.Blocks))
 	if err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (r *Reader) Read(ctx context.Context, q apiv1.SnapshotRead) (data apiv1.Oct
 		return r.Snapshot.Allocation(q.Disk, q.First, q.Sums, under)
 	}
 
-	data, err = r.readSnapshot(q, under)
+	data, err = r.readSnapshot(ctx, q, under)
 	if err != nil {
 		r.Node.Storage.NoteError("", err)
 		return nil, apiv1.Failure(apiv1.CodeConflict, "", "the snapshot on %s has ended: %v", r.Node.Name, err)
@@ -36,7 +36,7 @@ func (r *Reader) Read(ctx context.Context, q apiv1.SnapshotRead) (data apiv1.Oct
 }
 
 // readSnapshot returns the position of the next data or the checksums, followed by the requested blocks.
-func (r *Reader) readSnapshot(q apiv1.SnapshotRead, under io.ReaderAt) (data []byte, err error) {
+func (r *Reader) readSnapshot(ctx context.Context, q apiv1.SnapshotRead, under io.ReaderAt) (data []byte, err error) {
 	if q.NextData {
 		next, err := r.Snapshot.NextData(q.Disk, q.First, under)
 		if err != nil {
@@ -44,40 +44,68 @@ func (r *Reader) readSnapshot(q apiv1.SnapshotRead, under io.ReaderAt) (data []b
 		}
 		data = sparse.Encode(next)
 	} else if q.Sums > 0 {
-		if data, err = r.snapshotSums(q, under); err != nil {
+		if data, err = r.snapshotSums(ctx, q, under); err != nil {
 			return nil, err
 		}
 	}
 
-	var buf [storage.Block]byte
 	data = slices.Grow(data, len(q.Blocks)*storage.Block)
-	for _, number := range q.Blocks {
-		block, err := r.Snapshot.Read(&buf, q.Disk, number, under)
-		if err != nil {
-			return nil, err
+	var reads []func() error
+	for blocks := range neighbours(q.Blocks) {
+		start := len(data)
+		for _, block := range blocks { // ReadBlocks rejects a block beyond the end.
+			data = data[:len(data)+int(min(storage.Block, r.Hello.Disks[q.Disk].Size-block*storage.Block))]
 		}
-		data = append(data, block...)
+		into := data[start:]
+		reads = append(reads, func() error {
+			_, err := r.Snapshot.ReadBlocks(into, q.Disk, blocks, under, false)
+			return err
+		})
 	}
-	return data, nil
+	return data, r.runAll(ctx, reads)
 }
 
 // snapshotSums returns the requested checksums. It does not read blocks that are known to be empty.
-func (r *Reader) snapshotSums(q apiv1.SnapshotRead, under io.ReaderAt) (sums []byte, err error) {
+func (r *Reader) snapshotSums(ctx context.Context, q apiv1.SnapshotRead, under io.ReaderAt) ([]byte, error) {
 	allocated, err := r.Snapshot.Allocation(q.Disk, q.First, q.Sums, under)
 	if err != nil {
 		return nil, err
 	}
-
-	var buf [storage.Block]byte
-	for i := range allocated {
-		var block []byte
+	var used []uint64
+	for i := range q.Sums {
 		if allocated[i] != 0 {
-			if block, err = r.Snapshot.Read(&buf, q.Disk, q.First+uint64(i), under); err != nil {
-				return nil, err
-			}
+			used = append(used, q.First+i)
 		}
-		sum := wire.SumOf(block)
-		sums = append(sums, sum[:]...)
 	}
-	return sums, nil
+
+	sums := make([]byte, q.Sums*sumSize)
+	var reads []func() error
+	for blocks := range neighbours(used) {
+		reads = append(reads, func() error {
+			buf := buffers.Get(len(blocks) * storage.Block)
+			defer buffers.Put(buf)
+			data, err := r.Snapshot.ReadBlocks(buf, q.Disk, blocks, under, true) // The changed ones are fetched next.
+			for i, block := range slices.Collect(slices.Chunk(data, storage.Block)) {
+				sum := wire.SumOf(block)
+				copy(sums[(blocks[i]-q.First)*sumSize:], sum[:])
+			}
+			return err
+		})
+	}
+	return sums, r.runAll(ctx, reads)
+}
+
+// neighbours divides a list of blocks into the parts that one read covers.
+func neighbours(blocks []uint64) iter.Seq[[]uint64] {
+	return func(yield func([]uint64) bool) {
+		for start, i := 0, 1; i <= len(blocks); i++ {
+			if i < len(blocks) && blocks[i] > blocks[i-1] && blocks[i]-blocks[start] < blocksPerRead {
+				continue
+			}
+			if !yield(blocks[start:i]) {
+				return
+			}
+			start = i
+		}
+	}
 }
