@@ -1,5 +1,5 @@
-// Package verify compares a disk of a running guest with its replica, and repairs the blocks that differ. It has no
-// goroutines, and does all I/O through the Disk interface.
+// Package verify compares a disk of a running guest with its replica, and repairs the blocks that differ. It does all
+// I/O through the Disk interface. No goroutine outlives the call that has started it.
 //
 // The guest keeps writing, so a block may differ only because a write is on its way to the replica. A block counts as a
 // mismatch only if it differs although the replica has committed all earlier writes, and the guest has not written to
@@ -7,11 +7,15 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
+	"github.com/hamgr/hamgr/internal/buffers"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -22,7 +26,9 @@ const BlockSize = wire.SumBlock
 const (
 	// blocksPerStep is the number of blocks that one request to the backup host covers.
 	blocksPerStep = 64
-	// blocksPerRead keeps each read short, because a checkpoint has to wait for a read that is in progress.
+	// stepsAhead limits the requests in flight to the backup host, which reads the blocks of each in parallel.
+	stepsAhead = 4
+	// blocksPerRead keeps each read short, because a checkpoint has to wait for the reads that are in progress.
 	blocksPerRead = 4
 	// attempts is how often a block is compared before it counts as too busy to compare.
 	attempts = 3
@@ -69,38 +75,57 @@ type Observer struct {
 	Skipped func(bytes uint64)
 }
 
-// Run compares a disk of the given size with its replica. It returns the number of mismatched blocks that it has
-// repaired, also with an error.
+// Run compares a disk of the given size with its replica, with one call of the disk at a time. It returns the number of
+// mismatched blocks that it has repaired, also with an error.
 func Run(ctx context.Context, disk Disk, size uint64, observer Observer) (repaired int, err error) {
-	c := comparison{disk: disk, size: size, buffer: make([]byte, blocksPerRead*BlockSize)}
-	total := (size + BlockSize - 1) / BlockSize
-	nextData := dataIn(ctx, disk)
+	return (&comparison{disk: disk, size: size, observer: observer, serial: true}).run(ctx)
+}
+
+// RunParallel is like Run, but keeps the devices of both hosts busy. It calls Read and ReplicaSums concurrently with any
+// method of the disk. It rests while it slows down the growth of one of the counters, which count guests' requests.
+func RunParallel(
+	ctx context.Context, disk Disk, size uint64, observer Observer, counters ...func() uint64,
+) (repaired int, err error) {
+	var guests []inflight.Counter
+	for _, count := range counters {
+		guests = append(guests, count)
+	}
+	return (&comparison{disk: disk, size: size, observer: observer, yielder: inflight.NewYielder(guests...)}).run(ctx)
+}
+
+func (c *comparison) run(ctx context.Context) (repaired int, err error) {
+	c.reads.Brief, c.steps.MaxDepth = true, stepsAhead
+	defer c.reads.Close()
+	defer c.steps.Close()
+	ctx, c.cancel = context.WithCancel(ctx)
+	defer c.cancel()
+
+	err = c.scanAll(ctx)
+	return c.repaired, err
+}
+
+func (c *comparison) scanAll(ctx context.Context) error {
+	total := (c.size + BlockSize - 1) / BlockSize
+	nextData := dataIn(ctx, c.disk)
 	for first := uint64(0); first < total; first += blocksPerStep {
 		next, err := nextData(first)
 		if err != nil {
-			return repaired, fmt.Errorf("find the used blocks: %w", err)
+			return fmt.Errorf("find the used blocks: %w", err)
 		}
-		if observer.Skipped != nil && next > first {
-			observer.Skipped(c.length(first, min(next, total)-first))
+		if c.observer.Skipped != nil && next > first {
+			c.observer.Skipped(c.length(first, min(next, total)-first))
 		}
 		if first = next; first >= total {
 			break
 		}
-		count := min(blocksPerStep, total-first)
-		suspects, used, err := c.scan(ctx, first, count)
-		if err != nil {
-			return repaired, err
+		if err := c.yielder.Yield(ctx, c.steps.Wait); err != nil {
+			return err
 		}
-		n, err := c.resolve(ctx, suspects, observer)
-		repaired += n
-		if err != nil {
-			return repaired, err
-		}
-		if err := observer.Compared(c.length(first, count), used); err != nil {
-			return repaired, err
+		if err := c.scan(ctx, first, min(blocksPerStep, total-first)); err != nil {
+			return err
 		}
 	}
-	return repaired, nil
+	return c.steps.Wait()
 }
 
 // dataIn returns a function that finds the next block that may contain data on either host.
@@ -114,9 +139,16 @@ func dataIn(ctx context.Context, disk Disk) func(first uint64) (uint64, error) {
 }
 
 type comparison struct {
-	disk   Disk
-	size   uint64
-	buffer []byte
+	disk     Disk
+	size     uint64
+	observer Observer
+	repaired int
+
+	serial  bool              // the disk is not safe for concurrent use
+	reads   inflight.Pipeline // of the guest's disk
+	steps   inflight.Pipeline // each asks the backup host, and then compares
+	yielder *inflight.Yielder
+	cancel  func() // ends the requests to the backup host
 }
 
 // length returns the number of bytes in consecutive blocks.
@@ -124,19 +156,39 @@ func (c *comparison) length(first, count uint64) uint64 {
 	return min(count*BlockSize, c.size-first*BlockSize)
 }
 
-// primarySums returns the checksums of consecutive blocks of the guest's disk.
-func (c *comparison) primarySums(first, count uint64) ([]wire.Sum, error) {
-	sums := make([]wire.Sum, 0, count)
+// startReads starts to read consecutive blocks of the guest's disk, and returns a function that waits for their
+// checksums.
+func (c *comparison) startReads(first, count uint64) (wait func() ([]wire.Sum, error)) {
+	sums, errs := make([]wire.Sum, count), make([]error, count)
+	var running sync.WaitGroup
 	for done := uint64(0); done < count; done += blocksPerRead {
-		data := c.buffer[:c.length(first+done, min(blocksPerRead, count-done))]
-		if err := c.disk.Read(data, (first+done)*BlockSize); err != nil {
-			return nil, fmt.Errorf("read the guest's disk: %w", err)
-		}
-		for block := range slices.Chunk(data, BlockSize) {
-			sums = append(sums, wire.SumOf(block))
+		running.Add(1)
+		_ = c.reads.Go(func() error { // The pipeline sees no errors, because they belong to their step.
+			defer running.Done()
+			errs[done] = c.read(first+done, sums[done:min(done+blocksPerRead, count)])
+			return nil
+		}, nil)
+		if c.serial {
+			running.Wait()
 		}
 	}
-	return sums, nil
+	return func() ([]wire.Sum, error) {
+		running.Wait()
+		return sums, cmp.Or(errs...)
+	}
+}
+
+// read fills sums with the checksums of the guest's blocks from first on.
+func (c *comparison) read(first uint64, sums []wire.Sum) error {
+	data := buffers.Get(int(c.length(first, uint64(len(sums)))))
+	defer buffers.Put(data)
+	if err := c.disk.Read(data, first*BlockSize); err != nil {
+		return fmt.Errorf("read the guest's disk: %w", err)
+	}
+	for i := range sums {
+		sums[i] = wire.SumOf(data[i*BlockSize:][:c.length(first+uint64(i), 1)])
+	}
+	return nil
 }
 
 func (c *comparison) replicaSums(ctx context.Context, first, count uint64) ([]wire.Sum, error) {
@@ -150,16 +202,41 @@ func (c *comparison) replicaSums(ctx context.Context, first, count uint64) ([]wi
 	return sums, nil
 }
 
-// scan compares blocks without waiting for replication. It returns those that differ, and the bytes that are in use.
-func (c *comparison) scan(ctx context.Context, first, count uint64) (suspects []uint64, used uint64, err error) {
-	primary, err := c.primarySums(first, count)
-	if err != nil {
-		return nil, 0, err
+// scan starts a step, in which both hosts read the same blocks at the same time.
+func (c *comparison) scan(ctx context.Context, first, count uint64) error {
+	var primarySums func() ([]wire.Sum, error)
+	var replica []wire.Sum
+	var replicaErr error
+	ask := func() error {
+		replica, replicaErr = c.replicaSums(ctx, first, count)
+		return nil
 	}
-	replica, err := c.replicaSums(ctx, first, count)
-	if err != nil {
-		return nil, 0, err
+	finish := func() error {
+		primary, err := primarySums()
+		if err = cmp.Or(err, replicaErr); err == nil {
+			err = c.finishStep(ctx, first, primary, replica)
+		}
+		if err != nil {
+			c.cancel() // The pipeline waits for the later steps before it returns the error.
+		}
+		return err
 	}
+
+	if c.serial {
+		primarySums = c.startReads(first, count)
+		return cmp.Or(ask(), finish())
+	}
+	if err := c.steps.Go(ask, finish); err != nil {
+		return err
+	}
+	primarySums = c.startReads(first, count) // Only a later call of the pipeline runs finish.
+	return nil
+}
+
+// finishStep compares the checksums of a step, which were read without waiting for replication.
+func (c *comparison) finishStep(ctx context.Context, first uint64, primary, replica []wire.Sum) error {
+	var suspects []uint64
+	var used uint64
 	for i, sum := range primary {
 		block := first + uint64(i)
 		if sum != replica[i] {
@@ -169,18 +246,24 @@ func (c *comparison) scan(ctx context.Context, first, count uint64) (suspects []
 			used += c.length(block, 1)
 		}
 	}
-	return suspects, used, nil
+
+	repaired, err := c.resolve(ctx, suspects)
+	c.repaired += repaired
+	if err != nil {
+		return err
+	}
+	return c.observer.Compared(c.length(first, uint64(len(primary))), used)
 }
 
 // resolve finds out which suspects are mismatches, and repairs those. Blocks that are too busy to compare are sent
 // again as well, so that no block is left unchecked, but they are not reported.
-func (c *comparison) resolve(ctx context.Context, suspects []uint64, observer Observer) (repaired int, err error) {
+func (c *comparison) resolve(ctx context.Context, suspects []uint64) (repaired int, err error) {
 	mismatched, busy, err := c.confirm(ctx, suspects)
 	if err != nil {
 		return 0, err
 	}
 	if len(mismatched) > 0 {
-		if err := observer.Mismatched(mismatched); err != nil {
+		if err := c.observer.Mismatched(mismatched); err != nil {
 			return 0, err
 		}
 	}
@@ -224,7 +307,7 @@ func (c *comparison) compareSettled(ctx context.Context, blocks []uint64) (misma
 	first := blocks[0]
 	count := blocks[len(blocks)-1] - first + 1
 	written := c.disk.Watch(first, count)
-	primary, err := c.primarySums(first, count)
+	primary, err := c.startReads(first, count)()
 	if err != nil {
 		return nil, nil, err
 	}

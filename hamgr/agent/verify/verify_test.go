@@ -83,7 +83,7 @@ func (m *model) Read(data []byte, offset uint64) error {
 
 func (m *model) ReplicaSums(_ context.Context, first, count uint64) (sums []wire.Sum, err error) {
 	m.advance()
-	for block := range slices.Chunk(m.replica[first*BlockSize:min((first+count)*BlockSize, diskSize)], BlockSize) {
+	for block := range slices.Chunk(m.replica[first*BlockSize:min((first+count)*BlockSize, uint64(len(m.replica)))], BlockSize) {
 		sums = append(sums, wire.SumOf(block))
 	}
 	return sums, m.fail["ReplicaSums"]

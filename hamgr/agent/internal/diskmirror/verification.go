@@ -77,7 +77,8 @@ func (v *Verifier) run(ctx context.Context, run *verification) {
 // compare has QEMU export the guest's disks, and compares one after another.
 func (v *Verifier) compare(ctx context.Context, run *verification) error {
 	defer v.closeReplica(run)
-	stall := time.AfterFunc(verifyStepTimeout, func() { run.Cancel(errVerifyStalled) })
+	stalled := func() { run.Cancel(errVerifyStalled) }
+	stall := time.AfterFunc(verifyStepTimeout, stalled)
 	defer stall.Stop()
 	run.mirror.exporting.Lock()
 	defer run.mirror.exporting.Unlock()
@@ -98,12 +99,14 @@ func (v *Verifier) compare(ctx context.Context, run *verification) error {
 				return fmt.Errorf("open the export of disk %s: %w", volumes[i].Target, err)
 			}
 			disks = append(disks, verifiedDisk{
-				v.node, run.policy, volumes, run.mirror.queue, run.mirror.checkRead, i, read, stall,
+				v.node, run.policy, volumes, run.mirror.queue, run.mirror.checkRead, i, read, stalled,
 			})
 		}
 
+		stall.Stop() // From now on, each request has its own limit.
 		for i, disk := range disks {
-			repaired, err := verify.Run(ctx, disk, volumes[i].Size, v.observer(ctx, run, i))
+			repaired, err := verify.RunParallel(ctx, disk, volumes[i].Size, v.observer(ctx, run, i),
+				v.node.GuestWrites.Load, guestRequests(ctx, run.mirror.monitor))
 			run.Update(func(p *apiv1.Verification) { p.Repaired += repaired })
 			if err != nil {
 				return fmt.Errorf("disk %s: %w", volumes[i].Target, err)

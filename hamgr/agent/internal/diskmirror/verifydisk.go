@@ -29,14 +29,13 @@ type verifiedDisk struct {
 	check   func(disk int, err error) error // see Mirror.checkRead
 	index   int
 	read    *nbd.Client
-	stall   *time.Timer // ends the verification when a read hangs
+	stalled func() // ends the verification when a read hangs
 }
 
 var _ verify.SparseDisk = verifiedDisk{}
 
 func (d verifiedDisk) Read(data []byte, offset uint64) error {
-	d.stall.Reset(verifyStepTimeout)
-	defer d.stall.Stop()
+	defer time.AfterFunc(verifyStepTimeout, d.stalled).Stop()
 	return d.check(d.index, d.read.Read(data, offset))
 }
 
@@ -66,8 +65,7 @@ func afterMerge(
 }
 
 func (d verifiedDisk) NextData(first uint64) (start, end uint64, err error) {
-	d.stall.Reset(verifyStepTimeout)
-	defer d.stall.Stop()
+	defer time.AfterFunc(verifyStepTimeout, d.stalled).Stop()
 	start, end, err = d.read.NextData(first*verify.BlockSize, first*verify.BlockSize+nbd.SearchAhead)
 	return start / verify.BlockSize, end / verify.BlockSize, err
 }

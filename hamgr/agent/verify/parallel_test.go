@@ -1,0 +1,266 @@
+package verify
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// delayed makes a model safe for concurrent use, and delays its reads at random before and after they take effect.
+type delayed struct {
+	mu      sync.Mutex
+	model   *model
+	random  *rand.Rand
+	reads   int
+	failAt  int // the number of the read that fails, or 0
+	running atomic.Int32
+}
+
+func (d *delayed) locked(call func() error) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return call()
+}
+
+func (d *delayed) read(call func() error) error {
+	d.running.Add(1)
+	defer d.running.Add(-1)
+	d.mu.Lock()
+	d.reads++
+	fails, before, after := d.reads == d.failAt, d.random.IntN(3000), d.random.IntN(3000)
+	d.mu.Unlock()
+
+	time.Sleep(time.Duration(before) * time.Microsecond)
+	defer time.Sleep(time.Duration(after) * time.Microsecond)
+	if fails {
+		return syscall.EIO
+	}
+	return d.locked(call)
+}
+
+func (d *delayed) Read(data []byte, offset uint64) error {
+	return d.read(func() error { return d.model.Read(data, offset) })
+}
+
+func (d *delayed) ReplicaSums(ctx context.Context, first, count uint64) (sums []wire.Sum, err error) {
+	err = d.read(func() (err error) {
+		sums, err = d.model.ReplicaSums(ctx, first, count)
+		return err
+	})
+	return sums, err
+}
+
+func (d *delayed) Watch(first, count uint64) func(uint64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	written := d.model.Watch(first, count)
+	return func(block uint64) bool {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return written(block)
+	}
+}
+
+func (d *delayed) Commit(ctx context.Context) error {
+	return d.locked(func() error { return d.model.Commit(ctx) })
+}
+
+func (d *delayed) Drain(ctx context.Context) error {
+	return d.locked(func() error { return d.model.Drain(ctx) })
+}
+
+func (d *delayed) Resend(offset, length uint64) error {
+	return d.locked(func() error { return d.model.Resend(offset, length) })
+}
+
+// record returns an observer that lists the mismatched blocks and the sizes of the steps.
+func record(mismatched, steps *[]uint64) Observer {
+	return Observer{
+		Compared:   func(bytes, used uint64) error { *steps = append(*steps, bytes, used); return nil },
+		Mismatched: func(blocks []uint64) error { *mismatched = append(*mismatched, blocks...); return nil },
+	}
+}
+
+// damagedModel returns a busy guest whose replica differs in some blocks that the guest does not write to.
+func damagedModel(seed uint64) *model {
+	const size = (stepsAhead+1)*blocksPerStep*BlockSize + 1536
+	m := &model{primary: make([]byte, size), written: map[uint64]bool{}, random: rand.New(rand.NewPCG(seed, 0))}
+	for block := 0; block*BlockSize < size; block += 2 {
+		m.primary[block*BlockSize+9] = byte(block/2 + 1)
+	}
+	m.replica, m.hot = bytes.Clone(m.primary), []uint64{2, blocksPerStep, 4 * blocksPerStep}
+	for range 4 {
+		m.replica[(2*m.random.IntN(size/BlockSize/2)+1)*BlockSize] = 1
+	}
+	m.replica[size-1] = 1
+	return m
+}
+
+func TestParallelRunEqualsSerialRun(t *testing.T) {
+	for seed := range uint64(12) {
+		synctest.Test(t, func(t *testing.T) {
+			var want, wantSteps, got, steps []uint64
+			m := damagedModel(seed)
+			size := uint64(len(m.primary))
+			_, err := Run(t.Context(), m, size, record(&want, &wantSteps))
+			check.Must(t, err)
+
+			d := &delayed{model: damagedModel(seed), random: rand.New(rand.NewPCG(seed, 1))}
+			if seed%2 == 1 {
+				d.failAt = 1 + d.random.IntN(int(size/BlockSize/blocksPerRead))
+			}
+			repaired, err := RunParallel(t.Context(), d, size, record(&got, &steps))
+			if n := d.running.Load(); n != 0 {
+				t.Errorf("seed %d: %d reads are still running", seed, n)
+			}
+			if d.failAt > 0 {
+				if !errors.Is(err, syscall.EIO) || len(got) > len(want) || !slices.Equal(got, want[:len(got)]) {
+					t.Errorf("seed %d: got %v and the blocks %v, want EIO and the first of %v", seed, err, got, want)
+				}
+				return
+			}
+
+			d.model.receive()
+			d.model.commit()
+			if err != nil || repaired != len(want) || !slices.Equal(got, want) || !slices.Equal(steps, wantSteps) {
+				t.Errorf("seed %d: repaired %d of %v in the steps %v (%v), want %v in %v",
+					seed, repaired, got, steps, err, want, wantSteps)
+			}
+			if !bytes.Equal(d.model.primary, d.model.replica) {
+				t.Errorf("seed %d: the replica still differs", seed)
+			}
+		})
+	}
+}
+
+// devices is an idle guest with an empty disk. Its device serves some reads at a time.
+type devices struct {
+	Disk
+	slots             chan struct{}
+	readTime, askTime time.Duration
+	read              atomic.Uint64 // bytes
+	asking            atomic.Int32
+	stalls            bool // the backup host answers only the first request
+}
+
+func (d *devices) serve(took time.Duration) {
+	d.slots <- struct{}{}
+	time.Sleep(took)
+	<-d.slots
+}
+
+func (d *devices) Read(data []byte, offset uint64) error {
+	time.Sleep(time.Duration(1 + offset/BlockSize)) // Reads that start at the same simulated instant keep their order.
+	d.serve(d.readTime)
+	d.read.Add(uint64(len(data)))
+	clear(data)
+	return nil
+}
+
+func (d *devices) ReplicaSums(ctx context.Context, first, count uint64) ([]wire.Sum, error) {
+	d.asking.Add(1)
+	defer d.asking.Add(-1)
+	if d.stalls && first > 0 {
+		<-ctx.Done()
+	}
+	time.Sleep(d.askTime)
+	return make([]wire.Sum, count), ctx.Err()
+}
+
+func hardDisk() *devices {
+	return &devices{slots: make(chan struct{}, 1), readTime: 2 * time.Millisecond}
+}
+
+func diskArray() *devices {
+	return &devices{slots: make(chan struct{}, 32), readTime: 5 * time.Millisecond, askTime: 10 * time.Millisecond}
+}
+
+const stepSize = blocksPerStep * BlockSize
+
+// compare returns the simulated time that a number of steps take.
+func (d *devices) compare(t *testing.T, steps uint64, counters ...func() uint64) time.Duration {
+	began := time.Now()
+	_, err := RunParallel(t.Context(), d, steps*stepSize, record(nil, new([]uint64)), counters...)
+	check.Must(t, err)
+	return time.Since(began)
+}
+
+func TestReadsOfBothHostsOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if got := diskArray().compare(t, 40) / 40; got > 7*time.Millisecond {
+			t.Errorf("got %v for each step, want little more than one read", got)
+		}
+	})
+}
+
+func TestCheckpointWaitsBrieflyForAHardDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, waited := hardDisk(), make(chan time.Duration, 1)
+		time.AfterFunc(200*time.Millisecond, func() {
+			began := time.Now()
+			d.serve(0)
+			waited <- time.Since(began)
+		})
+		d.compare(t, 10)
+		if got := check.Receive(t, waited, "the wait of the checkpoint"); got > 14*time.Millisecond {
+			t.Errorf("got a queue of %v, want at most 14 ms", got)
+		}
+	})
+}
+
+func TestGuestComesFirstOnAHardDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := hardDisk()
+		var requests atomic.Uint64
+		var done atomic.Bool
+		var guest sync.WaitGroup
+		guest.Go(func() {
+			for ; !done.Load(); requests.Add(1) {
+				d.serve(d.readTime)
+			}
+		})
+		took := d.compare(t, 40, requests.Load)
+		done.Store(true)
+		guest.Wait()
+		if share := float64(requests.Load()) * float64(d.readTime) / float64(took); share < 0.5 {
+			t.Errorf("the guest kept %.2f of its speed, want at least half", share)
+		}
+	})
+}
+
+func TestReadsStayCloseToTheRateLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := diskArray()
+		var compared, lead uint64
+		_, err := RunParallel(t.Context(), d, 30*stepSize, Observer{Compared: func(bytes, _ uint64) error {
+			time.Sleep(20 * time.Millisecond)
+			lead, compared = max(lead, d.read.Load()-compared), compared+bytes
+			return nil
+		}})
+		if err != nil || lead != stepsAhead*stepSize {
+			t.Errorf("got a lead of %d bytes (%v), want %d", lead, err, stepsAhead*stepSize)
+		}
+	})
+}
+
+func TestErrorEndsTheRequestsToTheBackupHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := diskArray()
+		d.stalls = true
+		_, err := RunParallel(t.Context(), d, 10*stepSize, Observer{Compared: func(_, _ uint64) error { return syscall.EIO }})
+		if !errors.Is(err, syscall.EIO) || d.asking.Load() != 0 {
+			t.Errorf("got %v with %d requests in flight, want EIO and none", err, d.asking.Load())
+		}
+	})
+}
