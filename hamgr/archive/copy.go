@@ -4,36 +4,45 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"sync"
+	"sync/atomic"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A disk is copied in one pipelined pass. One goroutine asks the backup host which blocks are needed and groups them
-// into batches. Each batch is fetched and hashed in its own goroutine. The caller writes the batches in order.
+// A disk is copied in one pass, through two pipelines. The first asks the backup host which blocks are needed, and
+// groups them into batches. The second fetches and hashes the batches, and writes them in order.
 //
 // A full backup asks only which blocks are allocated, so every block is read once and hashed once. An incremental
 // backup asks for checksums, and fetches the blocks that differ from the parent. Both skip the ranges that are
 // empty in the snapshot and in the parent.
 
-// batchesAhead limits the batches that wait to be written, and with them the memory in use.
-const batchesAhead = 3
+const (
+	// requestsAhead limits the requests in flight of each pipeline, and with them the memory in use. The backup host
+	// reads the blocks of each request in parallel.
+	requestsAhead = 4
+	// surveyBlocks is the number of blocks that one request describes. The backup host may have to read those of all
+	// requests in flight within the timeout of one.
+	surveyBlocks = 256
+	// batchBlocks is the largest number of blocks that one request fetches.
+	batchBlocks = 64
+)
 
-// surveyBlocks is the number of blocks that one request describes. The backup host may have to read them all within the
-// timeout of that request.
-const surveyBlocks = 1024
-
-// batch is a range of consecutive blocks, of which at most apiv1.MaxBlocks have to be fetched.
+// batch is a range of consecutive blocks, of which at most batchBlocks have to be fetched.
 type batch struct {
 	first  uint64
 	before []sum    // in the parent
 	now    []sum    // zero for the blocks to fetch, unless the backup host has sent checksums
 	fetch  []uint64 // block numbers
+	data   map[uint64][]byte
+}
 
-	done chan struct{} // closed when now, data and err are final
-	data map[uint64][]byte
-	err  error
+// survey describes consecutive blocks, either by their checksums or by a byte that is set for each block that may
+// contain data. The other field is all zeroes.
+type survey struct {
+	now       []sum
+	allocated []byte
 }
 
 type copier struct {
@@ -41,10 +50,10 @@ type copier struct {
 	index  int
 	disk   Disk
 	parent *sums // nil if the disk is copied in full
+	take   func(*batch) error
 
-	useSums bool // ask for checksums instead of the allocation
-	batches chan *batch
-	workers sync.WaitGroup
+	useSums atomic.Bool // ask for checksums instead of the allocation
+	fetches inflight.Pipeline
 }
 
 // copyDisk writes the image and the checksum file of disk i.
@@ -66,14 +75,18 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 	}
 	defer out.file.Close()
 
-	c := &copier{from: p.from, index: i, disk: *d, parent: parent, useSums: parent != nil}
+	c, yielder := &copier{from: p.from, index: i, disk: *d, parent: parent}, newYielder()
 	err = p.writeSums(*d, func(store storeSums) error {
-		return c.run(ctx, func(b *batch) error {
+		c.take = func(b *batch) error {
+			if err := yielder.Yield(ctx, out.drain); err != nil {
+				return err
+			}
 			if err := store(b.first, b.now); err != nil {
 				return err
 			}
 			return b.writeTo(out, d)
-		})
+		}
+		return c.run(ctx)
 	})
 	if err != nil {
 		return err
@@ -106,87 +119,52 @@ func (b *batch) writeTo(out *image, d *Disk) error {
 }
 
 // run passes the batches of the whole disk to take, in order.
-func (c *copier) run(ctx context.Context, take func(*batch) error) error {
-	defer c.workers.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	c.batches = make(chan *batch, batchesAhead)
-	var planErr error
-	c.workers.Go(func() {
-		defer close(c.batches)
-		planErr = c.from.eachUsed(c.index, c.parent, func(first uint64, n int) error { return c.plan(ctx, first, n) })
-	})
-	for b := range c.batches {
-		<-b.done
-		if b.err != nil {
-			return b.err
-		}
-		if err := take(b); err != nil {
-			return err
-		}
-	}
-	return planErr
-}
-
-// plan splits n blocks into batches and starts to fetch them.
-func (c *copier) plan(ctx context.Context, first uint64, n int) error {
-	before, err := c.parent.read(first, n)
-	if err != nil {
+func (c *copier) run(ctx context.Context) error {
+	c.useSums.Store(c.parent != nil)
+	c.fetches.MaxDepth = requestsAhead
+	defer c.fetches.Close()
+	if err := surveyUsed(ctx, c.from, c.index, c.parent, c.survey, c.plan); err != nil {
 		return err
 	}
-	now, allocated, err := c.survey(first, n)
+	return c.fetches.Wait()
+}
+
+// survey describes n blocks. It is safe for concurrent use.
+func (c *copier) survey(first uint64, n int) (survey, error) {
+	if !c.useSums.Load() {
+		q := apiv1.SnapshotRead{Disk: c.index, First: first, Sums: uint64(n), Allocation: true}
+		if allocated, err := c.from.Read(q); err == nil && len(allocated) == n {
+			return survey{make([]sum, n), allocated}, nil
+		}
+		c.useSums.Store(true) // an older host rejects or ignores the question, and any other error will occur again
+	}
+	now, err := readSums(c.from, c.index, first, n)
+	return survey{now, make([]byte, n)}, err
+}
+
+// plan splits the blocks of a survey into batches and starts to fetch them.
+func (c *copier) plan(first uint64, s survey) error {
+	before, err := c.parent.read(first, len(s.now))
 	if err != nil {
 		return err
 	}
 
 	start := 0
 	var fetch []uint64
-	for i := range n {
-		if allocated[i] != 0 || now[i] != before[i] && now[i] != (sum{}) {
+	for i, now := range s.now {
+		if s.allocated[i] != 0 || now != before[i] && now != (sum{}) {
 			fetch = append(fetch, first+uint64(i))
 		}
-		if len(fetch) < apiv1.MaxBlocks && i < n-1 {
+		if len(fetch) < batchBlocks && i < len(s.now)-1 {
 			continue
 		}
-		b := &batch{first: first + uint64(start), before: before[start : i+1], now: now[start : i+1], fetch: fetch}
-		if err := c.start(ctx, b); err != nil {
+		b := &batch{first: first + uint64(start), before: before[start : i+1], now: s.now[start : i+1], fetch: fetch}
+		if err := c.fetches.Go(func() error { return c.load(b) }, func() error { return c.take(b) }); err != nil {
 			return err
 		}
 		start, fetch = i+1, nil
 	}
 
-	return nil
-}
-
-// survey returns either the checksums of n blocks or a byte for each block that may contain data. The other result
-// is all zeroes.
-func (c *copier) survey(first uint64, n int) (now []sum, allocated []byte, err error) {
-	if !c.useSums {
-		q := apiv1.SnapshotRead{Disk: c.index, First: first, Sums: uint64(n), Allocation: true}
-		if allocated, err = c.from.Read(q); err == nil && len(allocated) == n {
-			return make([]sum, n), allocated, nil
-		}
-		c.useSums = true // an older host rejects or ignores the question, and any other error will occur again
-	}
-	now, err = readSums(c.from, c.index, first, n)
-	return now, make([]byte, n), err
-}
-
-// start queues a batch and fetches it in the background. It blocks while batchesAhead batches are queued.
-func (c *copier) start(ctx context.Context, b *batch) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	b.done = make(chan struct{})
-	select {
-	case c.batches <- b:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	c.workers.Go(func() {
-		defer close(b.done)
-		b.err = c.load(b)
-	})
 	return nil
 }
 

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"os"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
@@ -13,11 +16,27 @@ type layer struct {
 	file *os.File
 }
 
+// uncached is a file whose clusters are read in one request to the device, and then leave the page cache. The kernel's
+// own read-ahead would split concurrent reads into parts, between which a hard disk has to seek.
+type uncached struct{ *os.File }
+
+func (f uncached) ReadAt(p []byte, at int64) (int, error) {
+	if len(p) >= blockSize { // Compressed clusters are read in small parts.
+		fd, length := int(f.Fd()), int64(len(p))
+		_ = unix.Fadvise(fd, at, length, unix.FADV_WILLNEED) // only advice
+		defer func() { _ = unix.Fadvise(fd, at, length, unix.FADV_DONTNEED) }()
+	}
+	return f.File.ReadAt(p, at)
+}
+
 // diskReader reads one disk through the images of a chain. Restore, Verify and the check of a new backup all use it.
 type diskReader struct {
 	Disk
 	layers []layer // newest first
 	sums   *sums
+
+	reads   inflight.Pipeline
+	yielder *inflight.Yielder // nil outside of scan
 }
 
 // openDisk finds the parent images through the manifests. The name of the backing file in an image is never opened.
@@ -54,7 +73,7 @@ func (r *diskReader) addLayer(path string) error {
 		return err
 	}
 	dropCache(f)
-	image, err := qcow2.NewReader(f)
+	image, err := qcow2.NewReader(uncached{f})
 	r.layers = append(r.layers, layer{image, f})
 	switch {
 	case err != nil:

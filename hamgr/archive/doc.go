@@ -18,7 +18,7 @@
 // QEMU, follows no symbolic link inside a backup, and compares every block with its checksum.
 //
 // Readers hold a shared lock on each manifest of their chain, and Prune needs an exclusive lock to delete a backup.
-// No goroutine outlives the call that has started it. The package knows neither libvirt nor the network.
+// No goroutine outlives the call that has started it. The package calls neither libvirt nor the network.
 //
 // Start with backup.go, and then read write.go.
 //
@@ -28,4 +28,5 @@
 //	restoring   restore.go, guest.go, diskreader.go
 //	verifying   verify.go, scan.go, scrub.go, damage*.go
 //	pruning     policy.go, plan.go, prune.go
+//	pacing      yield.go
 package archive

@@ -21,7 +21,7 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 		reading, fail := context.WithCancelCause(context.Background())
 		defer fail(nil)
 		for i, d := range p.Disks {
-			if err := p.copySums(i); err != nil {
+			if err := p.copySums(ctx, i); err != nil {
 				return err
 			}
 			now, err := p.openSums(d)
@@ -48,15 +48,10 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 }
 
 // copySums stores the checksums of a disk without its data.
-func (p *partial) copySums(i int) error {
+func (p *partial) copySums(ctx context.Context, i int) error {
 	return p.writeSums(p.Disks[i], func(store storeSums) error {
-		return p.from.eachUsed(i, nil, func(first uint64, n int) error {
-			list, err := readSums(p.from, i, first, n)
-			if err != nil {
-				return err
-			}
-			return store(first, list)
-		})
+		ask := func(first uint64, n int) ([]sum, error) { return readSums(p.from, i, first, n) }
+		return surveyUsed(ctx, p.from, i, nil, ask, store)
 	})
 }
 

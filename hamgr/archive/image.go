@@ -81,6 +81,14 @@ func (i *image) writeBack() error {
 	return nil
 }
 
+// drain waits until the disk has all data that was written so far.
+func (i *image) drain() error {
+	if err := unix.SyncFileRange(int(i.file.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT); err != nil {
+		return fmt.Errorf("write %s: %w", i.file.Name(), err)
+	}
+	return nil
+}
+
 // complete writes the metadata and makes the file durable. The file stays open.
 func (i *image) complete() error {
 	if err := i.Close(); err != nil {

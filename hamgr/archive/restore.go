@@ -68,7 +68,7 @@ func (c *Chain) extract(ctx context.Context, dir string, report Progress) (map[s
 		defer os.Remove(out.file.Name()) // on success it has been renamed
 		defer out.file.Close()
 		_ = unix.Flock(int(out.file.Fd()), unix.LOCK_EX|unix.LOCK_NB) // protects it from removePartialImages
-		if err := c.checkDisk(ctx, d, scan{read: readAll, emit: out.Write, progress: p}); err != nil {
+		if err := c.checkDisk(ctx, d, scan{read: readAll, emit: out.Write, drain: out.drain, progress: p}); err != nil {
 			return nil, c.record(err)
 		}
 		if err := out.complete(); err != nil {

@@ -1,9 +1,12 @@
 package archive
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/sparse"
 )
 
@@ -13,8 +16,14 @@ type Source struct {
 	Read func(apiv1.SnapshotRead) ([]byte, error) // must be safe for concurrent use
 }
 
-// eachUsed calls visit for ranges of blocks that cover all data of a disk in the snapshot and in parent.
-func (from Source) eachUsed(disk int, parent *sums, visit func(first uint64, n int) error) error {
+// surveyUsed calls ask concurrently for ranges of blocks that cover all data of a disk in the snapshot and in parent. It
+// passes the answers to visit in order.
+func surveyUsed[T any](
+	ctx context.Context, from Source, disk int, parent *sums,
+	ask func(first uint64, n int) (T, error), visit func(first uint64, answer T) error,
+) error {
+	requests := inflight.Pipeline{MaxDepth: requestsAhead}
+	defer requests.Close()
 	nextData := sparse.Any(
 		func(first uint64) (start, end uint64, err error) {
 			start = parent.nextData(first)
@@ -27,15 +36,22 @@ func (from Source) eachUsed(disk int, parent *sums, visit func(first uint64, n i
 		})
 	total := Disk{Size: from.Disks[disk].Size}.blocks()
 	for first := uint64(0); first < total; first += surveyBlocks {
-		var err error
-		if first, err = nextData(first); err != nil || first >= total {
+		next, err := nextData(first)
+		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		if err := visit(first, int(min(surveyBlocks, total-first))); err != nil {
+		if first = next; first >= total {
+			break
+		}
+		var answer T
+		if err := requests.Go(func() (err error) {
+			answer, err = ask(next, int(min(surveyBlocks, total-next)))
+			return err
+		}, func() error { return visit(next, answer) }); err != nil {
 			return err
 		}
 	}
-	return nil
+	return requests.Wait()
 }
 
 func readSums(from Source, disk int, first uint64, n int) ([]sum, error) {

@@ -39,6 +39,11 @@ func (e Entry) Inherited() bool { return e&^copied == 0 }
 // HasData reports whether the image stores data for the cluster. If not, the cluster is inherited or zero.
 func (e Entry) HasData() bool { return e&compressed != 0 || e&readsAsZero == 0 && !e.Inherited() }
 
+// Follows reports whether the data of e starts in the file where that of another entry ends.
+func (e Entry) Follows(previous Entry) bool {
+	return (e|previous)&(compressed|readsAsZero) == 0 && !previous.Inherited() && e&^copied == previous&^copied+Cluster
+}
+
 // NewReader reads the header and the L1 table of an image.
 func NewReader(from io.ReaderAt) (*Reader, error) {
 	r := &Reader{from: from}
@@ -123,7 +128,8 @@ func (r *Reader) Table(index uint64) ([]Entry, error) {
 	return table, nil
 }
 
-// Read fills data, which is at most one cluster long, from an entry that has data.
+// Read fills data from an entry that has data. It may be longer than one cluster if the further entries each follow the
+// previous one. Read is safe for concurrent use.
 func (r *Reader) Read(e Entry, data []byte) error {
 	if e&compressed == 0 {
 		return r.readAt("data cluster", data, uint64(e&^copied))

@@ -101,3 +101,23 @@ func FuzzReader(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyAdjacentPlainClustersFollow(t *testing.T) {
+	const at = 5 * Cluster
+	for _, c := range []struct {
+		previous, e Entry
+		want        bool
+	}{
+		{at | copied, at + Cluster, true},
+		{at, (at + Cluster) | copied, true},
+		{at, at + 2*Cluster, false},
+		{at + Cluster, at, false},
+		{0, Cluster, false},
+		{at | readsAsZero, (at + Cluster) | readsAsZero, false},
+		{at | compressed, (at + Cluster) | compressed, false},
+	} {
+		if got := c.e.Follows(c.previous); got != c.want {
+			t.Errorf("%#x after %#x: got %t, want %t", c.e, c.previous, got, c.want)
+		}
+	}
+}
