@@ -57,10 +57,18 @@ func UnlessRefused(err error) error {
 
 // Client runs commands on a monitor, with deadlines. It is as safe for concurrent use as
 // its monitor; both monitors of this package are.
-type Client struct{ mon goqemu.Monitor }
+type Client struct {
+	mon   goqemu.Monitor
+	watch *func() (done func()) // may be nil; a pointer keeps Client comparable
+}
 
 // New makes a Client of a connected monitor. Closing the monitor stays the caller's part.
 func New(m goqemu.Monitor) *Client { return &Client{mon: m} }
+
+// Watched returns a client of the same monitor that calls begin before each command, and its result afterwards.
+func (c *Client) Watched(begin func() (done func())) *Client {
+	return &Client{mon: c.mon, watch: &begin}
+}
 
 type reply struct {
 	Return json.RawMessage `json:"return"`
@@ -95,6 +103,9 @@ func (c *Client) run(ctx context.Context, command string, args, out any, files .
 }
 
 func (c *Client) ask(ctx context.Context, command string, line []byte, files []*os.File) ([]byte, error) {
+	if c.watch != nil {
+		defer (*c.watch)()()
+	}
 	answer, err := c.send(ctx, line, files)
 	switch {
 	case err == nil:

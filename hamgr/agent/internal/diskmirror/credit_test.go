@@ -64,6 +64,26 @@ func TestWritesWaitForCredit(t *testing.T) {
 	})
 }
 
+func TestWritesNeedNoCreditDuringASlowCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, _ := slowLink(t, 1e9)
+		q := to.queue
+		grantWrites(q, 0, 0)
+		monitor := qmp.New(qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
+			if command == "block-export-add" {
+				wantWait(t, "the first write that the command waits for", writePage(t, q, 0), slowCommand)
+				wantWait(t, "the second", writePage(t, q, 0), 0)
+			}
+			return struct{}{}, nil
+		})).Watched(q.widenIfSlow)
+
+		for _, command := range []string{"query-jobs", "block-export-add"} {
+			check.Must(t, monitor.Execute(t.Context(), command, nil, nil))
+			wantWait(t, "a write after "+command, writePage(t, q, 0), maxCreditWait)
+		}
+	})
+}
+
 func TestGrantLimitsBytesToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		to, _ := slowLink(t, 1e9)

@@ -218,6 +218,20 @@ func (q *queue) widen() (undo func()) {
 	return func() { q.update(func() { q.widened-- }) }
 }
 
+// slowCommand is the time after which a command is assumed to wait for the writes in flight.
+const slowCommand = 250 * time.Millisecond
+
+// widenIfSlow is widen for the duration of any command. Many of them complete the guest's writes first, and the guest
+// stands still meanwhile.
+func (q *queue) widenIfSlow() (done func()) {
+	slow := time.AfterFunc(slowCommand, func() { q.widen() })
+	return func() {
+		if !slow.Stop() {
+			q.update(func() { q.widened-- })
+		}
+	}
+}
+
 // capacity returns the number of bytes at which writes have to wait. The caller holds mu.
 func (q *queue) capacity() int {
 	if q.widened > 0 {

@@ -59,11 +59,12 @@ func (t *Tracker) NewMirror(ctx context.Context, s Session) *Mirror {
 	if t.last != nil {
 		t.last.handover.close()
 	}
+	q := newQueue(ctx, s.Abort)
 	t.last = &Mirror{
 		ctx: ctx, session: s, libvirt: t.node.Libvirt, log: t.log, synced: &t.synced, exporting: &t.exporting,
 		budget: budgetShare{t.node.SyncBudget, t.node.Rates().SyncBandwidth},
-		queue:  newQueue(ctx, s.Abort), health: t.node.Storage, hostWrites: &t.node.GuestWrites,
-		monitor: func() *qmp.Client { return t.node.Libvirt.Monitor(s.Policy.Domain) },
+		queue:  q, health: t.node.Storage, hostWrites: &t.node.GuestWrites,
+		monitor: func() *qmp.Client { return t.node.Libvirt.Monitor(s.Policy.Domain).Watched(q.widenIfSlow) },
 	}
 	return t.last
 }
