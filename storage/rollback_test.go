@@ -158,6 +158,17 @@ func TestRolledBackDataReachesNoSeedOrBackup(t *testing.T) {
 	}
 }
 
+func TestRestoredDataReachesNoBackup(t *testing.T) {
+	l, old := newLifeWithBackup(t)
+	check.Must(t, l.takeSnapshot())
+	defer l.snapshot.closeFiles()
+	defer l.snapshot.Close()
+	check.Must(t, os.WriteFile(old.path, old.data, 0o600))
+	if _, err := l.snapshot.ReadBlocks(make([]byte, Block), 0, []uint64{0}, nil, false); !errors.Is(err, errAltered) {
+		t.Errorf("got %v, want %v", err, errAltered)
+	}
+}
+
 // closeUnmounted unmounts the pool, calls meanwhile with its new path, closes the copy and mounts the pool again.
 func (l *life) closeUnmounted(meanwhile func(pool string)) {
 	l.t.Helper()

@@ -156,6 +156,10 @@ func (s *Snapshot) ReadBlocks(
 		}
 		length += uint64(len(run))
 	}
+	s.of.compareSamples() // The image may have been restored since the last Check.
+	if err := s.watched[disk].checkRollback(); err != nil {
+		return nil, err
+	}
 	return buf[:length], nil
 }
 
