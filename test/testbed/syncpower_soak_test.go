@@ -38,7 +38,7 @@ func TestPowerCutDuringEachKindOfSync(t *testing.T) {
 			l.start(images + "/g1.raw")
 			s := &interruptedSync{loadedLab: l, role: role, primary: "h1", backup: "h2"}
 
-			s.begin("hamgr protect g1 --mode restart --backup h2")
+			s.begin("hamgr protect g1 --mode restart --backup h2 --wait=false")
 			s.interrupt("full")
 			s.interrupt("resume")
 			s.verify()
@@ -48,7 +48,7 @@ func TestPowerCutDuringEachKindOfSync(t *testing.T) {
 				_, err := l.run(diskload.Load{Size: 1 << 20, Depth: 4, Requests: 220}).Wait()
 				must(t, err)
 				onHost(t, l.Bed, "h1", script)
-				s.begin("hamgr protect g1")
+				s.begin("hamgr protect g1 --wait=false")
 				s.interrupt(kind)
 				s.verify()
 			}
