@@ -20,7 +20,7 @@ import (
 )
 
 // Name is the name of the marker in a pool's directory.
-const Name = ".hamgr-pool"
+const Name = safepath.PoolMarker
 
 // maxSize limits a marker. It leaves room for the adopted images of 4,000 guests.
 const maxSize = 16 << 20

@@ -75,7 +75,7 @@ func ReadAll(f *os.File, limit int64) ([]byte, error) {
 	return data, err
 }
 
-// MkdirAll is like os.MkdirAll.
+// MkdirAll is like os.MkdirAll, but new directories get the search permissions in perm whatever the umask is.
 func MkdirAll(dir string, perm fs.FileMode) error {
 	e, err := new(walker).walk(workingDir, dir, perm)
 	if err != nil {

@@ -15,7 +15,8 @@ import (
 var ErrExposed = errors.New("users other than root can change it")
 
 // Check returns nil if only root and this process's user can change path and the directories on the way to it. The
-// path need not exist. Errors: ErrPlanted, ErrExposed. Any other error means that the answer is unknown.
+// path need not exist, and an ACL may also admit QEMU. Errors: ErrPlanted, ErrExposed. Any other error means that the
+// answer is unknown.
 func Check(path string) error {
 	var planted, exposed error
 	var last entry
@@ -43,15 +44,19 @@ func Check(path string) error {
 
 // exposure returns an error if another user can change e, other than by adding names to a public directory.
 func (e entry) exposure() error {
-	ownGroup := e.stat.Gid == 0 || int(e.stat.Gid) == os.Getegid()
-	writable := e.stat.Mode&unix.S_IWOTH != 0 || e.stat.Mode&unix.S_IWGRP != 0 && !ownGroup
 	switch {
 	case e.foreign():
 		return fmt.Errorf("%s belongs to user %d, so %w", e.path, e.stat.Uid, ErrExposed)
-	case e.is(unix.S_IFDIR) && writable && !e.public():
-		return fmt.Errorf("%s has the mode %04o, so %w", e.path, e.stat.Mode&0o7777, ErrExposed)
+	case !e.is(unix.S_IFDIR), e.public():
+		return nil
+	case e.stat.Mode&unix.S_IWOTH != 0:
+		return e.openMode()
 	}
-	return nil
+	return e.groupExposure()
+}
+
+func (e entry) openMode() error {
+	return fmt.Errorf("%s has the mode %04o, so %w", e.path, e.stat.Mode&0o7777, ErrExposed)
 }
 
 // RefusePlanted returns the error of Check only if it is ErrPlanted.

@@ -2,7 +2,8 @@
 //
 // The functions in files.go resolve a path one name at a time, and follow a symbolic link only if its owner gains
 // nothing by that: the link belongs to root or to this process, or it leads to something that its owner already owns.
-// They suit directories that hamgr shares, such as a storage pool or libvirt's directory for UEFI variables. The
+// A link of QEMU's user is also followed if it leads to a pool, or is in a directory that only root can change. These
+// functions suit directories that hamgr shares, such as a storage pool or libvirt's directory for UEFI variables. The
 // functions in owners.go are for hamgr's own directories, and also examine who can change them.
 //
 // The package does not use openat2, which RestrictSUIDSGID in the units forbids, or os.Root, which refuses every
@@ -13,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -41,7 +41,7 @@ func (e entry) pinned() string { return "/proc/self/fd/" + strconv.Itoa(e.fd) }
 
 func (e entry) is(kind uint32) bool { return e.stat.Mode&unix.S_IFMT == kind }
 
-func (e entry) foreign() bool { return e.stat.Uid != 0 && int(e.stat.Uid) != os.Geteuid() }
+func (e entry) foreign() bool { return !isOwnUser(e.stat.Uid) }
 
 // public reports whether e is a directory like /tmp, where a name belongs to whoever creates it first.
 func (e entry) public() bool {
@@ -114,13 +114,24 @@ func (w *walker) walk(from entry, path string, perm fs.FileMode) (entry, error) 
 		dir := at
 		at, err = w.step(dir, name)
 		if errors.Is(err, unix.ENOENT) && perm != 0 {
-			if err = unix.Mkdir(dir.pinned()+"/"+name, uint32(perm)); err == nil || errors.Is(err, unix.EEXIST) {
-				at, err = w.step(dir, name)
-			}
+			at, err = w.create(dir, name, uint32(perm))
 		}
 		dir.close()
 	}
 	return at, err
+}
+
+// create makes a directory. A umask or a default ACL must not close it, because QEMU's user has to pass through.
+func (w *walker) create(dir entry, name string, perm uint32) (entry, error) {
+	refused := unix.Mkdir(dir.pinned()+"/"+name, perm)
+	if refused != nil && !errors.Is(refused, unix.EEXIST) {
+		return entry{}, refused
+	}
+	e, err := w.step(dir, name)
+	if search := perm & 0o111; err == nil && refused == nil && e.stat.Mode&search != search {
+		_ = unix.Chmod(e.pinned(), e.stat.Mode&0o777|search) // Some file systems have no modes.
+	}
+	return e, err
 }
 
 // step returns what one name in dir leads to.
@@ -139,14 +150,19 @@ func (w *walker) step(dir entry, name string) (entry, error) {
 	defer e.close()
 	target, err := w.follow(dir, e)
 	switch {
-	case !e.foreign():
+	case !e.foreign(), e.givenToQEMU(dir):
 	case errors.Is(err, unix.ENOENT):
 		return entry{}, e.planted()
-	case err == nil && (target.stat.Uid != e.stat.Uid || e.squatsIn(dir)):
+	case err == nil && (e.squatsIn(dir) || !e.mayLeadTo(target)):
 		target.close()
 		return entry{}, e.planted()
 	}
 	return target, err
+}
+
+// mayLeadTo reports whether the owner of a link gains nothing if root follows it to target.
+func (e entry) mayLeadTo(target entry) bool {
+	return target.stat.Uid == e.stat.Uid || isQEMU(e.stat.Uid) && target.isPool()
 }
 
 func (w *walker) follow(dir, link entry) (entry, error) {
