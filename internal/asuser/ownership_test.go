@@ -72,3 +72,36 @@ func TestGiveFollowsNoPlantedLink(t *testing.T) {
 		t.Errorf("got %v and the owner %v, want ErrPlanted and root", err, asuser.OwnerOf(dir+"/file"))
 	}
 }
+
+func TestGiveUndoesAChmod(t *testing.T) {
+	check.NeedRoot(t)
+	path := t.TempDir() + "/file"
+	check.Must(t, os.WriteFile(path, nil, 0o640))
+	for _, mode := range []fs.FileMode{0o640, 0o440} {
+		if check.Must(t, os.Chmod(path, mode)); squash.QEMU.Owns(path) {
+			t.Errorf("%o: the file counts as given too early", mode)
+		}
+		check.Must(t, squash.QEMU.Give(path))
+		if info, err := os.Stat(path); err != nil || info.Mode() != 0o640 || !squash.QEMU.Owns(path) {
+			t.Errorf("%o: got %v (%v), want QEMU's file with the mode 640", mode, info, err)
+		}
+	}
+}
+
+func TestReachNamesTheClosedDirectory(t *testing.T) {
+	check.NeedRoot(t)
+	top := t.TempDir()
+	check.Must(t, errors.Join(os.Chmod(filepath.Dir(top), 0o711), os.MkdirAll(top+"/closed/a/b", 0o755), os.Chmod(top+"/closed", 0o700),
+		os.Mkdir(top+"/group", 0o750), os.Chown(top+"/group", 0, squash.QEMU.GID),
+		os.Symlink("closed/a", top+"/in"), os.Symlink(top+"/group", top+"/closed/a/out")))
+
+	check.Must(t, squash.QEMU.Reach(top+"/group"))
+	for _, dir := range []string{"/closed", "/closed/a/b", "/in/b", "/closed/a/out"} {
+		if err := squash.QEMU.Reach(top + dir); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), top+"/closed:") {
+			t.Errorf("%s: got %v, want the closed directory", dir, err)
+		}
+	}
+	if err := squash.QEMU.Reach(top + "/missing"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v, want ErrNotExist", err)
+	}
+}

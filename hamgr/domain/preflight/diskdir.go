@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
@@ -64,11 +65,17 @@ func checkDiskDir(dir, oldReplicas string, needed uint64) (found finding.List, e
 	}
 
 	closed, err := definition.ClosedDir(dir)
-	if closed != "" {
+	if closed != "" && !admitsQEMU(dir) {
 		found = append(found, finding.Block(finding.DiskDir, "QEMU's user has no permission to traverse %s", closed).
 			Advise("run chmod o+x %s", closed))
 	}
 	return found, err
+}
+
+// admitsQEMU reports whether QEMU's user can reach a directory, for example as its owner, by a group or by an ACL.
+func admitsQEMU(dir string) bool {
+	uid, gid, known := safepath.QEMU()
+	return known && asuser.User{UID: int(uid), GID: int(gid)}.Reach(dir) == nil
 }
 
 // supportsDirectIO tries to set O_DIRECT on an unlinked temporary file in dir.

@@ -13,7 +13,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/finding"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/inject"
 	"github.com/hamgr/hamgr/test/volume"
 )
@@ -45,6 +47,20 @@ func TestCheckDiskDir(t *testing.T) {
 	}
 	if list, err := CheckDiskDir(t.Context(), "/proc/none", "", nil); err != nil || len(list) > 0 {
 		t.Errorf("got %q (%v) for a guest without disks, want no finding", list, err)
+	}
+}
+
+func TestDiskDirMayBeOpenOnlyToQEMU(t *testing.T) {
+	check.NeedRoot(t)
+	defer func(was string) { safepath.QEMUDir = was }(safepath.QEMUDir)
+	safepath.QEMUDir = t.TempDir()
+	must(t, errors.Join(os.Chown(safepath.QEMUDir, 64055, 64056), os.Chmod(filepath.Dir(safepath.QEMUDir), 0o711)))
+	for owner, want := range map[[2]int]int{{64055, 0}: 0, {0, 64056}: 0, {64056, 64055}: 1} {
+		dir := t.TempDir()
+		must(t, errors.Join(os.Chmod(dir, 0o750), os.Chown(dir, owner[0], owner[1])))
+		if list, err := CheckDiskDir(t.Context(), dir, "", []image.Disk{{}}); err != nil || len(list) != want {
+			t.Errorf("%v: got %q (%v), want %d findings", owner, list, err, want)
+		}
 	}
 }
 
