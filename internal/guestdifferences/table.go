@@ -98,8 +98,8 @@ var Table = []Difference{
 		Advice: "hamgr check on each host prints the setting if it is missing",
 	}, {
 		Code: "disks", Modes: allModes, Guests: "with a writable disk", applies: hasWritableDisk,
-		Effect: "after a move or a failover, the disks are raw files with direct I/O, in their pools or in " +
-			"disk_dir, and the original images are outdated",
+		Effect: "after a move or a failover, the disks are raw files in their pools or in disk_dir, with direct " +
+			"I/O if their size is a multiple of 4 KiB, and the original images are outdated",
 		Advice: "hamgr disks shows the current files",
 	}, {
 		Code: "discards", Modes: allModes, Guests: "with discard='unmap'",

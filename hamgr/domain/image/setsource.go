@@ -1,11 +1,14 @@
 package image
 
 import (
+	"context"
+	"errors"
 	"path/filepath"
 
 	"github.com/beevik/etree"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/storageid"
 )
 
 // SetSource changes a <disk> element to use the given file, without changing what the guest sees. If the file is an
@@ -20,7 +23,7 @@ func SetSource(disk *etree.Element, file, backing Image) {
 	}
 	driver.CreateAttr("name", "qemu")
 	driver.CreateAttr("type", file.Format)
-	driver.CreateAttr("cache", directCacheMode(driver.SelectAttrValue("cache", "")))
+	setCacheMode(driver, file)
 	driver.CreateAttr("discard", "unmap")
 	// These settings applied to the previous image.
 	driver.RemoveAttr("copy_on_read")
@@ -45,12 +48,37 @@ func backingStore(backing Image) *etree.Element {
 	return e
 }
 
-// directCacheMode returns the cache mode for a replica, given the mode that the user configured. Replicas bypass the
-// page cache, because libvirt and QEMU would have to flush it before the guest could run. A write-through disk must
-// stay write-through, because its guest does not send flushes.
-func directCacheMode(configured string) string {
-	if configured == "writethrough" || configured == "directsync" {
-		return "directsync"
+// setCacheMode replaces the cache mode that the user configured. Replicas bypass the page cache if they can, because
+// libvirt and QEMU would have to flush it before the guest could run. A write-through disk must stay write-through,
+// because its guest does not send flushes.
+func setCacheMode(driver *etree.Element, file Image) {
+	direct, cached := "none", "writeback"
+	if was := driver.SelectAttrValue("cache", ""); was == "writethrough" || was == "directsync" {
+		direct, cached = "directsync", "writethrough"
 	}
-	return "none"
+	if allowsDirectIO(file) {
+		driver.CreateAttr("cache", direct)
+		return
+	}
+	driver.CreateAttr("cache", cached)
+	if driver.SelectAttrValue("io", "") == "native" { // libvirt refuses it without direct I/O.
+		driver.RemoveAttr("io")
+	}
+}
+
+// directAlignment is the largest unit that QEMU uses for direct I/O. It also uses it on disks with smaller sectors if it
+// cannot probe their size, as when an image begins with a hole (raw_probe_alignment in block/file-posix.c).
+const directAlignment = 4096
+
+// allowsDirectIO reports whether QEMU can write to an image with direct I/O. It refuses a raw one that ends with an
+// incomplete unit, and a standby only finds that out during the failover.
+func allowsDirectIO(file Image) bool {
+	if file.Format != "raw" || !filepath.IsAbs(file.Path) {
+		return true
+	}
+	info, err := statImage(context.Background(), file.Path)
+	if err != nil {
+		return !errors.Is(err, storageid.ErrStalled) // The page cache works with any size.
+	}
+	return info.Size()%directAlignment == 0
 }
