@@ -11,7 +11,7 @@
 // Start with standby.go, and then read prepare.go.
 //
 //	definitions        xml.go, memory.go, taps.go
-//	loading the state  stream.go, ramfiles.go
+//	loading the state  stream.go, ramfiles.go, files.go
 //	live changes       follow.go, changes.go, hostsettings.go
 //	taking over        settle.go, boot.go, move.go
 //	test copies        *trial.go, rehearsal*.go, isolate.go

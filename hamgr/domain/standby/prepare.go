@@ -44,8 +44,13 @@ func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
 	if err := definition.RecordNVRAM(h, def); err != nil {
 		return nil, err
 	}
+	files, err := filesOf(ctx, h, def, spec)
+	if err != nil {
+		return nil, err
+	}
 
 	s := startStandby(ctx, h, def, token, xml)
+	s.files = files.withVariables(def)
 	if err := s.setUp(ctx, spec, def); err != nil {
 		return nil, errors.Join(fmt.Errorf("standby %s: %w", s.Name, err), s.Discard())
 	}

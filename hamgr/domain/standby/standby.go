@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/colo"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -74,6 +76,9 @@ type Standby struct {
 	incoming *net.UnixConn // nil until QEMU waits for a live migration
 	active   bool          // the standby has become the guest
 
+	files     guestFiles // empty for a rehearsal
+	suspended bool       // StaySuspended was called
+
 	guestScore []byte                     // the oom_score_adj that MakeEssential restores; nil if there is none
 	followed   atomic.Pointer[[]virt.NIC] // the interfaces as of the last Follow
 	failed     []change                   // what the last Follow could not apply
@@ -109,8 +114,8 @@ func (s *Standby) Preload(write func(io.Writer) error) error {
 // Activate restores the guest from the migration stream that write produces. The taps stay muted until the caller runs
 // input.Clear, or an input.Recorder takes them over.
 //
-// On success the guest is running, and the caller must call Settle. After an error its taps are down, and the caller
-// must call Discard.
+// On success the guest is running unless it stays suspended, and the caller must call Settle. After an error it has not
+// run, its taps are down, and the caller must call Discard.
 func (s *Standby) Activate(ctx context.Context, write func(io.Writer) error) error {
 	start := time.Now()
 	s.MakeEssential()
@@ -131,6 +136,8 @@ func (s *Standby) activate(ctx context.Context, start time.Time, write func(io.W
 		return err
 	}
 	_ = hostnet.Replug(s.CurrentNICs()) // A guest without a network is better than no guest.
+	s.files.reclaim(ctx)
+	hasLocked := s.files.watchLocks(ctx)
 	s.Timing.Taps = time.Since(start)
 	if err := s.stream.write(ctx, write); err != nil {
 		return err
@@ -139,16 +146,48 @@ func (s *Standby) activate(ctx context.Context, start time.Time, write func(io.W
 
 	// QEMU's reply is used because libvirt may be busy. Without a reply, a QEMU that failed to load the state exits.
 	// One that is still alive when ctx ends must have loaded it.
-	if colo.Runs(s.stream.reply) || wait.Until(ctx, virt.PollInterval, s.hasExited) != nil {
+	if !colo.Runs(s.stream.reply) && wait.Until(ctx, virt.PollInterval, s.hasExited) == nil {
+		return fmt.Errorf("QEMU failed to load the guest's state; see /var/log/libvirt/qemu/%s.log", s.Name)
+	}
+
+	// QEMU sends the same reply if it cannot open the guest's files. Its new locks usually show that it could.
+	if s.suspended || len(s.files.images) == 0 || hasLocked() {
 		return nil
 	}
-	return fmt.Errorf("QEMU failed to load the guest's state; see /var/log/libvirt/qemu/%s.log", s.Name)
+	if err := confirmResumed(ctx, s.host.Monitor(s.Name)); err != nil {
+		why, _ := s.FileObstacle(ctx) // QEMU's log has the reason in any case.
+		return fmt.Errorf("%w; %s", err, cmp.Or(why, "see /var/log/libvirt/qemu/"+s.Name+".log"))
+	}
+	return nil
+}
+
+// confirmTimeout limits confirmResumed, during which a running guest receives no packets.
+const confirmTimeout = time.Second
+
+var errNotResumed = errors.New("QEMU loaded the guest's state, but could not resume it")
+
+// confirmResumed returns an error only if a QEMU that has loaded its state says that the guest has never run.
+func confirmResumed(ctx context.Context, monitor *qmp.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	var reply struct{ Status string }
+	_ = monitor.Execute(ctx, "query-status", nil, &reply) // Without an answer, the guest may be running.
+	switch reply.Status {
+	case "inmigrate":
+		return errNotResumed
+	case "paused": // Older versions of QEMU pause instead. They try again, and refuse only if the files are still closed.
+		if refusal, ok := errors.AsType[*qmp.CommandError](monitor.Execute(ctx, "cont", nil, nil)); ok {
+			return fmt.Errorf("%w: %w", errNotResumed, refusal)
+		}
+	}
+	return nil
 }
 
 func (s *Standby) hasExited() bool { return !virt.ProcessAlive(s.PID) }
 
 // StaySuspended keeps the guest paused after the restore. Call it before Activate if the user has suspended the guest.
 func (s *Standby) StaySuspended(ctx context.Context) error {
+	s.suspended = true
 	return s.host.Monitor(s.Name).Typed(ctx).Stop() // libvirt would do nothing, because it sees a paused domain.
 }
 

@@ -41,6 +41,13 @@ func TryBoot(ctx context.Context, h *virt.Host, spec Spec) error {
 	if err := prepareDisks(ctx, h, d, spec); err != nil {
 		return err
 	}
+	guest, err := guestxml.Parse(spec.XML)
+	if err != nil {
+		return err
+	}
+	if err := checkFirmwarePaths(ctx, h, guest); err != nil {
+		return err
+	}
 	if err := definition.RecordNVRAM(h, d); err != nil {
 		return err
 	}
