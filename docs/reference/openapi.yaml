@@ -855,6 +855,35 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/replica/obstacle:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-domains-name-replica-obstacle
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: generation
+          schema:
+            minimum: 0
+            type: integer
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: string
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Says why a guest could not write to the files of its replica on this host after a failover, or returns ""
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/replica/ports:
     post:
       description: 'It describes a bridge port of the replica that does not forward yet, if there is one. Required role: root.'

@@ -171,6 +171,11 @@ func (a *Agent) NoteConnections(_ context.Context, name string, list []apiv1.Con
 	return nil
 }
 
+// ReplicaObstacle says why a guest could not write to the files of its replica after a failover, or returns "".
+func (a *Agent) ReplicaObstacle(ctx context.Context, name string, generation uint64) (string, error) {
+	return a.replicas.ReplicaObstacle(ctx, name, generation)
+}
+
 // PreparePorts prepares the network for a takeover of a guest, and describes a port of its replica that is blocked.
 func (a *Agent) PreparePorts(ctx context.Context, name string, generation uint64, used []apiv1.SourceAddress) (string, error) {
 	return a.replicas.PreparePorts(ctx, name, generation, used)

@@ -97,6 +97,12 @@ type Host struct {
 		string, error,
 	) `route:"POST /v1/agent/domains/{name}/replica/ports?generation"`
 
+	// ReplicaObstacle says why a guest could not write to the files of its replica on this host after a failover, or
+	// returns "".
+	ReplicaObstacle func(ctx context.Context, name string, generation uint64) (
+		string, error,
+	) `route:"GET /v1/agent/domains/{name}/replica/obstacle?generation"`
+
 	// FlushReplica flushes a guest's replica on this host ahead of a move, and returns how many milliseconds that took.
 	FlushReplica func(ctx context.Context, name string, generation uint64) (
 		int64, error,

@@ -40,7 +40,13 @@ func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
 			})
 		})
 	}
-	return orphans
+
+	// An image is removed before its link. So one that has lost its link meanwhile, as a test start's does, is gone now.
+	return slices.DeleteFunc(orphans, func(k apiv1.KeptDisks) bool {
+		pool := filepath.Dir(filepath.Dir(k.Dir))
+		_, err := storageid.Call(ctx, callName(pool), func() (fs.FileInfo, error) { return os.Stat(k.Dir) })
+		return err != nil
+	})
 }
 
 // statBlockSize is the unit of st_blocks, in bytes.

@@ -30,6 +30,12 @@ type arrival struct {
 	over   bool             // no further migration is accepted
 }
 
+func (m *arrival) inProgress() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.domain != nil
+}
+
 // ServeMoves accepts incoming live migrations until the listener is closed.
 func (h *Host) ServeMoves(ctx context.Context, ln net.Listener) { node.ServeEach(ctx, ln, h.serveMove) }
 

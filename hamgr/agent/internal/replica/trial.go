@@ -17,8 +17,8 @@ import (
 )
 
 // Try test-starts a guest on this host, and returns the reason if that fails. It starts a standby, or a paused boot if
-// g.Boot is set. The trial uses empty disks, copies nothing and leaves nothing behind, so existing copies of the
-// guest's disks are not touched. A standby that already exists counts as success.
+// g.Boot is set. The trial uses empty stand-ins for the disks, copies nothing and leaves nothing behind, so existing
+// copies of the guest's disks are not touched. A standby that already exists counts as success.
 func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 	proven := func(r *replica) bool { return r != nil && (!g.Boot || !r.hello.Boot) }
 	if proven(h.replicas()[g.Domain]) {
@@ -27,10 +27,10 @@ func (h *Host) Try(ctx context.Context, g apiv1.GuestNeeds) error {
 
 	return h.trial(ctx, g.Domain, func(ctx context.Context, r *replica) error {
 		switch {
-		case proven(r), r != nil && time.Since(r.bootable) < bootableFor:
+		case proven(r):
 			return nil
 		case r != nil:
-			return r.repeatTrialBoot(ctx)
+			return r.checkBootable(ctx)
 		}
 		if err := h.trying.Acquire(ctx, 1); err != nil {
 			return err
@@ -71,13 +71,16 @@ func (h *Host) cancelTrial(name string) {
 	}
 }
 
-// try calls start with empty disks in a subdirectory of dir, and removes the disks afterwards.
+// try calls start with empty stand-ins for the disks of the copy in dir, and removes them afterwards. They are a copy of
+// their own in a subdirectory, and have the same sizes, backing images and directories in pools. After a crash, their
+// links therefore lead the next trial, or the deletion of the copy, to what is left in the pools.
 func try(dir string, h wire.Hello, start func(standby.Spec) error) error {
+	places := poolsOf(dir, h.Disks)
 	dir = filepath.Join(dir, diskstore.TrialDir)
 	if _, err := storage.Remove(dir); err != nil { // left by an earlier process
 		return fmt.Errorf("remove the disks of an earlier trial start: %w", err)
 	}
-	disks, err := storage.CreateDisks(dir, "", h.Disks)
+	disks, err := storage.CreateDisksIn(dir, "", h.Disks, places)
 	if err != nil {
 		return err
 	}
@@ -86,6 +89,55 @@ func try(dir string, h wire.Hello, start func(standby.Spec) error) error {
 		return err
 	}
 	return nil // the name is taken by the guest's previous copy, which is about to be terminated
+}
+
+// poolsOf returns the directories in pools that the images in dir link to.
+func poolsOf(dir string, disks []wire.Disk) storage.Pools {
+	places := storage.Pools{}
+	for _, d := range disks {
+		link := filepath.Join(dir, d.Target+".raw")
+		if data := storage.DataOf(link); data != link {
+			places[d.Target] = filepath.Dir(data)
+		}
+	}
+	return places
+}
+
+// ReplicaObstacle says why the guest could not write to the files of its replica after a failover, or returns "".
+func (h *Host) ReplicaObstacle(ctx context.Context, name string, generation uint64) (string, error) {
+	r, err := h.borrow(name, generation)
+	if err != nil {
+		return "", err
+	}
+	defer r.users.Done()
+	ctx, cancel := until(ctx, r.ctx)
+	defer cancel()
+	return r.fileObstacle(ctx)
+}
+
+func (r *replica) fileObstacle(ctx context.Context) (string, error) {
+	if r.standby != nil {
+		return r.standby.FileObstacle(ctx)
+	}
+	return standby.FileObstacle(ctx, r.node.Libvirt, specOf(r.current(), r.disks))
+}
+
+// checkBootable examines the files of a replica in restart mode, which is cheap, and repeats its trial boot if that is
+// due. A trial would hang on stalled storage, which is reported by itself, so the previous result stands meanwhile.
+func (r *replica) checkBootable(ctx context.Context) error {
+	// The trial decides if the files cannot be examined. A guest that arrives by live migration locks them itself.
+	if why, _ := r.fileObstacle(ctx); why != "" && !r.arrival.inProgress() {
+		return errors.New(why)
+	}
+	if time.Since(r.bootable) < bootableFor {
+		return nil
+	}
+	for i := range r.hello.Disks {
+		if r.host.checkSource(r.disks.Path(i)) != nil {
+			return r.bootErr
+		}
+	}
+	return r.repeatTrialBoot(ctx)
 }
 
 // bootableFor is how long a successful trial boot is cached. A failure is not cached, because an operator may fix its
@@ -124,7 +176,7 @@ func (r *replica) tryBoot(ctx context.Context) error {
 	return nil
 }
 
-// startBoot starts a paused guest from empty disks below dir, and terminates it.
+// startBoot starts a paused guest from stand-ins for the disks in dir, and terminates it.
 func (h *Host) startBoot(ctx context.Context, hello wire.Hello, dir string) error {
 	return try(dir, hello, func(spec standby.Spec) error { return h.TryBoot(ctx, h.node.Libvirt, spec) })
 }

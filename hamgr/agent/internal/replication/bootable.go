@@ -19,8 +19,7 @@ const (
 // watchBootable marks the guest as degraded while the backup host could not boot it. That can change at any time,
 // because nothing is reserved for the guest there.
 func watchBootable(l *link, problem *cause) {
-	// The sessions of a host's guests often begin together, but their checks should not.
-	for pause := bootCheckInterval + rand.N(bootCheckInterval); wait.Sleep(l.ctx, pause) == nil; pause = bootCheckInterval {
+	for pause := firstBootCheck(); wait.Sleep(l.ctx, pause) == nil; pause = bootCheckInterval {
 		info, err := l.node.Libvirt.Inspect(l.ctx, l.info.Name)
 		if err != nil { // the guest has stopped, or libvirt is down
 			continue
@@ -29,6 +28,28 @@ func watchBootable(l *link, problem *cause) {
 			Domain: l.info.Name, UUID: l.info.UUID, MemoryBytes: l.info.MemoryBytes,
 			Needs: info.StartNeeds(l.policy.Primary), Boot: true, Try: true,
 		}, problem)
+	}
+}
+
+// firstBootCheck returns the wait before a session's first check. The sessions of a host's guests often begin together,
+// but their checks should not.
+func firstBootCheck() time.Duration { return bootCheckInterval/2 + rand.N(bootCheckInterval) }
+
+// watchResumable marks the guest as degraded while its standby could not open its files. If the backup host does not
+// answer, or is too old to know the request, nothing changes.
+func watchResumable(l *link, problem *cause) {
+	for pause := firstBootCheck(); wait.Sleep(l.ctx, pause) == nil; pause = bootCheckInterval {
+		ctx, cancel := context.WithTimeout(l.ctx, bootCheckTimeout)
+		why, err := l.backupHost().ReplicaObstacle(ctx, l.policy.Domain, l.policy.Generation)
+		cancel()
+		switch {
+		case err != nil:
+			l.log.Debug("could not check whether the backup host can resume the guest", "err", err)
+		case why == "":
+			problem.set("")
+		default:
+			problem.set(l.policy.Backup + " could not resume it now: " + why)
+		}
 	}
 }
 

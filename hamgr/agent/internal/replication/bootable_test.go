@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -39,4 +41,33 @@ func TestUnbootableGuestIsReportedOnce(t *testing.T) {
 	if want := []core.Kind{core.Degraded, core.FullyProtected}; !slices.Equal(f.cluster.reported, want) {
 		t.Errorf("got reports %v, want %v", f.cluster.reported, want)
 	}
+}
+
+type resumingHost func() (string, error)
+
+func (h resumingHost) ReplicaObstacle(context.Context, string, uint64) (string, error) { return h() }
+
+func TestObstacleOfAStandbyIsNoticedWithinNinetySeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		const reported = "h2 could not resume it now: it is locked"
+		for _, step := range []struct {
+			why  string
+			err  error
+			want string
+		}{
+			{"it is locked", nil, reported},
+			{"", errors.New("no answer"), reported},
+			{"", nil, ""},
+			{"", apiv1.ErrNoDomain, ""},
+		} {
+			host := hosts.Local(resumingHost(func() (string, error) { return step.why, step.err }))
+			f.link.node.Host = func(core.Node) hosts.Host { return host }
+			time.Sleep(90 * time.Second)
+			synctest.Wait()
+			if got := f.degraded.unbootable.get(); got != step.want {
+				t.Errorf("%+v: got %q", step, got)
+			}
+		}
+	})
 }

@@ -112,4 +112,5 @@ func (s *Session) assemble(id string, volumes []image.Disk) {
 	c.waits = &storageWaits{hangs: c.hangs, note: g.Node.Storage.NoteWait, written: s.disks.PendingBytes}
 	s.mode = c
 	l.workers.Go(c.watchPanics)
+	l.workers.Go(func() { watchResumable(l, &s.degraded.unbootable) })
 }

@@ -24,7 +24,7 @@ type degradation struct {
 	diskPause  cause       // see diskPauses
 	throttled  atomic.Bool // see flowControl
 	bottleneck cause       // why it is throttled; see bottleneckWatch
-	unbootable cause       // see watchBootable
+	unbootable cause       // see watchBootable and watchResumable
 	outdated   cause       // see definitionWatcher
 
 	reported  problems    // what the cluster was last told
@@ -77,7 +77,7 @@ func (s problems) resolved(backup string) string {
 	case s.unreachable != "":
 		return "the guest is reachable again"
 	case s.unbootable != "":
-		return backup + " can boot the guest again"
+		return backup + " can run the guest again"
 	case s.network != "":
 		return backup + " is connected to the guest's networks again"
 	case s.throttled != "":
