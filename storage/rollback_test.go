@@ -335,7 +335,7 @@ func TestWritesOfARestoredGuestAreNoRestore(t *testing.T) {
 	check.Must(t, errors.Join(l.Freeze(9), l.StartSync(func(err error) { flushed <- err })))
 	check.Must(t, errors.Join(os.WriteFile(l.Path(0), make([]byte, l.layout[0].Size), 0o600), l.Check()))
 	l.syncing.Unlock()
-	check.Must(t, errors.Join(<-flushed, l.Check()))
+	check.Must(t, errors.Join(check.Receive(t, flushed, "the flush ends"), l.Check()))
 }
 
 func TestUnreadableSampleIsNoRestore(t *testing.T) {

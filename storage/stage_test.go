@@ -278,7 +278,7 @@ func TestLoanBesideAFirstCopyCountsItsMemoryOnce(t *testing.T) {
 					t.Errorf("got %v for a loan of 1 MiB, with %d MiB free and %d MiB set aside that are already allocated",
 						err, free>>20, l.promised()>>20)
 				}
-				check.Must(t, <-reserving)
+				check.Must(t, check.Receive(t, reserving, "the memory is reserved"))
 			})
 		})
 	}

@@ -16,7 +16,7 @@ import (
 const openTimeout = 10 * time.Second
 
 // Reader reads the contents of an image in any format that QEMU supports. A QEMU without a guest serves the image over
-// NBD. A Reader is not safe for concurrent use.
+// NBD. Several reads may be in flight at a time.
 type Reader struct {
 	client      *nbd.Client
 	conn        net.Conn
