@@ -79,20 +79,6 @@ func TestEntryFitsIntoTheLog(t *testing.T) {
 	}
 }
 
-func TestLargeEntryGetsMoreTime(t *testing.T) {
-	for size, want := range map[int]time.Duration{100: time.Second, 8 * raft.DefaultTimeoutScale: 8 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
-			near, far := net.Pipe()
-			defer far.Close()
-			c, began := &conn{Conn: near}, time.Now()
-			check.Must(t, c.SetDeadline(began.Add(time.Second)))
-			if _, err := c.Write(make([]byte, size)); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != want {
-				t.Errorf("%d bytes: got %v after %v, want a timeout after %v", size, err, time.Since(began), want)
-			}
-		})
-	}
-}
-
 func TestOldAnswersAreRemovedOnlyNowAndThen(t *testing.T) {
 	c, now, refusal := NewCandidates(newHosts()), time.Now(), errors.New("no")
 	old, other := candidate{domain: "old"}, candidate{domain: "other"}
@@ -127,7 +113,7 @@ func (withoutDeadlines) SetDeadline(time.Time) error { return os.ErrNoDeadline }
 func (withoutDeadlines) Write(p []byte) (int, error) { return len(p), nil }
 
 func TestLargeEntryIsNotSentWithoutItsDeadline(t *testing.T) {
-	c := &conn{Conn: withoutDeadlines{}, timeout: time.Second}
+	c := &conn{Conn: withoutDeadlines{}, deadline: time.Now()}
 	if _, err := c.Write(make([]byte, 2*raft.DefaultTimeoutScale)); !errors.Is(err, os.ErrNoDeadline) {
 		t.Errorf("got %v, want the error of the deadline", err)
 	}

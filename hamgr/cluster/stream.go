@@ -68,8 +68,8 @@ func (s *stream) Accept() (net.Conn, error) {
 // conn is a connection that ends with its stream.
 type conn struct {
 	net.Conn
-	forget  func() bool
-	timeout time.Duration // of the current request; Raft sends one at a time
+	forget   func() bool
+	deadline time.Time // of the current request, or zero; Raft sends one at a time
 }
 
 func (s *stream) keep(c net.Conn) net.Conn {
@@ -78,15 +78,17 @@ func (s *stream) keep(c net.Conn) net.Conn {
 
 // SetDeadline implements net.Conn.
 func (c *conn) SetDeadline(t time.Time) error {
-	c.timeout = time.Until(t)
+	c.deadline = t
 	return c.Conn.SetDeadline(t)
 }
 
-// Write gives a large log entry, such as a restored state, as much time as Raft gives a snapshot of that size. With the
-// fixed timeout of a request, it might never reach the followers.
+// Write adds a second to the deadline for every 256 KiB of a request. With a fixed timeout, a large log entry, such as a
+// restored state, might never reach the followers. Raft writes it in pieces, and the last ones may still be in the
+// socket's buffer while Raft waits for the response, so the time must add up. A dead peer earns no more of it once that
+// buffer is full.
 func (c *conn) Write(p []byte) (int, error) {
-	if scale := time.Duration(len(p) / raft.DefaultTimeoutScale); scale > 1 && c.timeout > 0 {
-		if err := c.Conn.SetDeadline(time.Now().Add(scale * c.timeout)); err != nil {
+	if !c.deadline.IsZero() {
+		if err := c.SetDeadline(c.deadline.Add(time.Duration(len(p)) * time.Second / raft.DefaultTimeoutScale)); err != nil {
 			return 0, err
 		}
 	}
