@@ -104,7 +104,7 @@ var Table = []Difference{
 	}, {
 		Code: "discards", Modes: allModes, Guests: "with discard='unmap'",
 		applies: has("devices/disk/driver[@discard='unmap']"),
-		Effect:  "fstrim in the guest frees no space on the host",
+		Effect:  "before QEMU 11.2, fstrim in the guest frees no space on the host",
 		Advice:  "run it with hamgr solo",
 	}, {
 		Code: "lockups", Modes: checkpointed, Guests: "with KVM", applies: usesKVM,

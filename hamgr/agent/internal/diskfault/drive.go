@@ -9,6 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // Drive is a replicated disk, and the device through which the guest uses it.
@@ -18,6 +19,8 @@ type Drive struct {
 	bus     string
 	section string // see sectionOf
 	device  string // see deviceOf
+
+	mirrorDropsDiscards bool // no discard reaches the image while the drive is mirrored
 }
 
 // Drives returns the drives of a running guest's volumes. Its firmware's volumes have none.
@@ -27,10 +30,18 @@ func Drives(info virt.Info, volumes []image.Disk) (drives []Drive) {
 		if i >= 0 && disk.Alias != nil {
 			drives = append(drives, Drive{
 				volumes[i], disk.Alias.Name, disk.Target.Bus, sectionOf(info.Domain, disk), deviceOf(info.Domain, disk),
+				mirrorDropsDiscards(info.QEMUVersion, disk),
 			})
 		}
 	}
 	return drives
+}
+
+// mirrorDropsDiscards is true for a disk that ignores discards, and up to QEMU 11.1, whose block/mirror.c opens its
+// filter without BDRV_O_UNMAP.
+func mirrorDropsDiscards(qemuVersion string, disk *libvirtxml.DomainDisk) bool {
+	const afterRelease = "11.1.50" // QEMU has this version while 11.2 is being developed.
+	return disk.Driver == nil || disk.Driver.Discard != "unmap" || qemuversion.Newer(afterRelease, qemuVersion)
 }
 
 // deviceOf returns the alias of the device that has a disk's queues: its SCSI controller, or the disk itself.

@@ -6,14 +6,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/internal/diskhealth"
 )
 
-// Two rules say what an event means while a drive is mirrored:
+// Two rules say what an event means:
 //
-//   - Invalid, unsupported and cancelled requests are ignored.
+//   - Invalid, unsupported and cancelled requests are ignored, and so is what may be a discard.
 //   - Every other event is a fault, and its action says whether the guest was harmed.
 //
-// QEMU sends the same event for a failed write as for a discard, which a healthy device may reject. The filter of a
-// mirror job drops every discard (block/mirror.c opens it without BDRV_O_UNMAP), so only a drive without a mirror leaves
-// that doubt. TestEachErrorOfARealQEMU checks all this.
+// QEMU sends the same event for a failed write as for a discard, which a healthy device may reject. Up to QEMU 11.1,
+// that is unlikely for a mirrored drive, whose filter drops every discard. TestEachErrorOfARealQEMU checks all this.
 
 // failsValidRequest reports whether another host might complete the request.
 func (f fault) failsValidRequest() bool {
@@ -26,13 +25,18 @@ func (f fault) harmsGuest() bool { return (f.counted || f.failsValidRequest()) &
 // pausesGuest reports whether QEMU keeps the error from the guest, and repeats the request when the guest resumes.
 func (f fault) pausesGuest() bool { return f.event.Action == "stop" }
 
-// mayBeDiscard reports whether a write to a drive without a mirror was probably a discard. Either QEMU would have
-// counted a real write, or the error is the one with which a SCSI target rejects a discard.
+// mayBeDiscard reports whether a write was probably a discard. Either QEMU would have counted a real write, or the error
+// is the one with which a SCSI target rejects a discard.
 func (f fault) mayBeDiscard() bool {
-	unfiltered := f.event.Node == f.drive.Node
+	if f.drive.Target == "" || f.event.Operation != "write" || f.counted {
+		return false
+	}
 	wouldBeCounted := !f.drive.lacksCounters() && f.event.Action == "report"
-	return unfiltered && f.event.Operation == "write" && !f.counted &&
-		(wouldBeCounted || hasReason(f.event, syscall.EREMOTEIO))
+	rejected := hasReason(f.event, syscall.EREMOTEIO)
+	if mirrored := f.event.Node != f.drive.Node; mirrored && f.drive.mirrorDropsDiscards {
+		return wouldBeCounted && rejected // A distribution may have backported the change of QEMU 11.2.
+	}
+	return wouldBeCounted || rejected
 }
 
 // mayBeInvalid reports whether the guest may have caused the fault. QEMU also reports EIO for a queued SATA command

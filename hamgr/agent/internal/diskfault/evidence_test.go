@@ -224,7 +224,9 @@ func TestUnrelatedEventDoesNotExplainAPause(t *testing.T) {
 	}
 }
 
-func TestOnlyAnUnmirroredWriteMayBeADiscard(t *testing.T) {
+func TestWhichWritesMayBeDiscards(t *testing.T) {
+	passing := vda
+	passing.mirrorDropsDiscards = false
 	const remote, denied = "Remote I/O error", "Permission denied"
 	for name, c := range map[string]struct {
 		drive                           Drive
@@ -234,7 +236,11 @@ func TestOnlyAnUnmirroredWriteMayBeADiscard(t *testing.T) {
 		"not counted":             {vda, vda.Node, "write", denied, "report", false, true},
 		"counted":                 {vda, vda.Node, "write", remote, "report", true, false},
 		"a read":                  {vda, vda.Node, "read", remote, "report", false, false},
-		"mirrored":                {vda, "#block1", "write", remote, "report", false, false},
+		"mirrored":                {vda, "#block1", "write", denied, "report", false, false},
+		"mirrored, in a pause":    {vda, "#block1", "write", remote, "stop", false, false},
+		"mirrored, with both":     {vda, "#block1", "write", remote, "report", false, true},
+		"a mirror that passes it": {passing, "#block1", "write", denied, "report", false, true},
+		"an unknown drive":        {Drive{}, "#block1", "write", remote, "report", false, false},
 		"no counter in a pause":   {vda, vda.Node, "write", denied, "stop", false, false},
 		"no counter on SATA":      {sda, sda.Node, "write", denied, "report", false, false},
 		"a SCSI target's refusal": {sda, sda.Node, "write", remote, "report", false, true},
@@ -252,7 +258,7 @@ func TestGuestThatLosesAWriteToAFullDiskReboots(t *testing.T) {
 		for action, want := range map[string]bool{"report": true, "ignore": true, "stop": false} {
 			for _, flag := range []bool{false, true} {
 				e := virt.DiskError{Node: "#block1", Operation: "write", Reason: reason, Action: action, NoSpace: flag}
-				if got, marked := (observation{event: e}).replay(t, "virtio", core.ModeRestart); got != want || marked {
+				if got, marked := (observation{event: e, dropsDiscards: true}).replay(t, "virtio", core.ModeRestart); got != want || marked {
 					t.Errorf("%+v: got a failover: %t and failed storage: %t, want %t and false", e, got, marked, want)
 				}
 			}
@@ -285,4 +291,25 @@ func TestQuotaRebootsAGuestOnlyOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+// From QEMU 11.2 on, the filter of a mirror job passes discards to the image. If a healthy device rejects one, the
+// event names that filter, and no counter grows.
+func TestRejectedDiscardOfAMirroredDriveIsNoDiskFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost()
+		h.change(func(p *core.Protection) { p.Mode = core.ModeRestart })
+		h.health = map[string]core.Health{vda.Image.Path: core.HealthOK}
+		w := h.watch(t, vda)
+		h.report(virt.DiskError{
+			Alias: vda.alias, Node: "#block123", Operation: "write", Reason: "Remote I/O error", Action: "report",
+		})
+		time.Sleep(2 * answerTimeout)
+		if err := w.Err(); err != nil {
+			t.Errorf("got a failover, which reboots the guest: %v", err)
+		}
+		if len(h.noted) > 0 {
+			t.Errorf("got %q recorded as failed storage, want nothing", h.noted)
+		}
+	})
 }

@@ -48,9 +48,29 @@ func TestDrives(t *testing.T) {
 		var domain libvirtxml.Domain
 		check.Must(t, domain.Unmarshal(fmt.Sprintf(xml, c.model, c.packed, c.bus)))
 		got := Drives(virt.Info{Domain: &domain}, []image.Disk{vda.Disk, {Target: image.TPMTarget}})
-		want := Drive{vda.Disk, "disk0", c.bus, c.section, "disk0"}
+		want := Drive{vda.Disk, "disk0", c.bus, c.section, "disk0", true}
 		if len(got) != 1 || got[0] != want || got[0].lacksCounters() != (c.bus == "sata") {
 			t.Errorf("%+v: got %+v, want %+v", c, got, want)
+		}
+	}
+}
+
+func TestWhichMirrorsDropDiscards(t *testing.T) {
+	for _, c := range []struct {
+		version, driver string
+		want            bool
+	}{
+		{"11.1.3", "<driver discard='unmap'/>", true},
+		{"11.1.90", "<driver discard='unmap'/>", false},
+		{"11.2.0", "<driver discard='unmap'/>", false},
+		{"", "<driver discard='unmap'/>", false},
+		{"11.2.0", "<driver discard='ignore'/>", true},
+		{"11.2.0", "", true},
+	} {
+		var disk libvirtxml.DomainDisk
+		check.Must(t, disk.Unmarshal("<disk type='file'>"+c.driver+"</disk>"))
+		if got := mirrorDropsDiscards(c.version, &disk); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/internal/blockjob/blockjobtest"
@@ -48,7 +50,7 @@ func (w when) includes(bus, policy string) bool {
 var consequences = []struct {
 	operation string
 	errno     syscall.Errno
-	failsOver when // in buffer mode, without a mirror; a mirror leaves no doubt, and drops discards
+	failsOver when // in buffer mode, if discards reach the image; a mirror that drops them leaves no doubt
 	reboots   when // in restart mode, provided that it would fail over
 	marks     when // the storage as failed, with the same proviso
 }{
@@ -76,6 +78,8 @@ var consequences = []struct {
 type observation struct {
 	event   virt.DiskError // zero if the request has succeeded
 	counted uint64
+
+	dropsDiscards bool // see Drive.mirrorDropsDiscards
 }
 
 func TestEachErrorOfARealQEMU(t *testing.T) {
@@ -92,23 +96,31 @@ func TestEachErrorOfARealQEMU(t *testing.T) {
 func checkConsequences(t *testing.T, qemu []string, bus, policy string, mirrored bool) {
 	for i, seen := range provokeErrors(t, qemu, bus, policy, mirrored) {
 		c := consequences[i]
-		dropped := mirrored && c.operation == "discard"
-		if succeeded := seen == (observation{}); succeeded != dropped {
+		certain := mirrored && seen.dropsDiscards
+		dropped := certain && c.operation == "discard"
+		if succeeded := seen.event == (virt.DiskError{}) && seen.counted == 0; succeeded != dropped {
 			t.Errorf("%s, %v: got %+v, want an error unless a mirror drops a discard", c.operation, c.errno, seen)
 		}
 		if dropped {
 			continue
 		}
-		if mirrored && c.failsOver != never {
+		if certain && c.failsOver != never {
 			c.failsOver = always
 		}
 		for mode, acts := range map[core.Mode]when{core.Buffer: always, core.ModeRestart: c.reboots} {
 			want := c.failsOver.includes(bus, policy) && acts.includes(bus, policy)
 			wantMark := want && c.marks.includes(bus, policy)
-			want = want && mirrored // Otherwise the guest has no replica.
-			if got, marked := seen.replay(t, bus, mode); got != want || marked != wantMark {
-				t.Errorf("%s mode, %s, %+v: got a failover: %t and failed storage: %t, want %t and %t",
-					mode, c.operation, seen, got, marked, want, wantMark)
+			expect := func(o observation, want bool) {
+				if got, marked := o.replay(t, bus, mode); got != want || marked != wantMark {
+					t.Errorf("%s mode, %s, %+v: got a failover: %t and failed storage: %t, want %t and %t",
+						mode, c.operation, o, got, marked, want, wantMark)
+				}
+			}
+			expect(seen, want && mirrored) // Otherwise the guest has no replica.
+			if !mirrored {                 // A mirror that passes discards on changes only the name of the node.
+				passed := seen
+				passed.event.Node, passed.dropsDiscards = "#block1", false
+				expect(passed, want)
 			}
 		}
 	}
@@ -118,7 +130,7 @@ func checkConsequences(t *testing.T, qemu []string, bus, policy string, mirrored
 func (o observation) replay(t *testing.T, bus string, mode core.Mode) (failedOver, marked bool) {
 	synctest.Test(t, func(t *testing.T) {
 		h, drive := newHost(), vda
-		drive.bus, o.event.Alias = bus, drive.alias
+		drive.bus, drive.mirrorDropsDiscards, o.event.Alias = bus, o.dropsDiscards, drive.alias
 		if !strings.HasPrefix(o.event.Node, "#") {
 			o.event.Node = drive.Node
 			h.change(func(p *core.Protection) { p.Phase = core.Syncing })
@@ -167,6 +179,12 @@ func provokeErrors(t *testing.T, qemu []string, bus, policy string, mirrored boo
 	defer conn.Close()
 
 	monitor, before := qmp.New(socket), uint64(0)
+	var version struct {
+		QEMU struct{ Major, Minor, Micro int }
+	}
+	check.Must(t, monitor.Execute(p.Ctx, "query-version", nil, &version))
+	drops := mirrorDropsDiscards(fmt.Sprintf("%d.%d.%d", version.QEMU.Major, version.QEMU.Minor, version.QEMU.Micro),
+		&libvirtxml.DomainDisk{Driver: &libvirtxml.DomainDiskDriver{Discard: "unmap"}})
 	for i, c := range consequences {
 		slot, job := firstSlot+i, fmt.Sprint("mirror", i)
 		if mirrored {
@@ -180,7 +198,7 @@ func provokeErrors(t *testing.T, qemu []string, bus, policy string, mirrored boo
 		// A pause completes the request, so its event precedes RESUME.
 		check.Must(t, monitor.Execute(p.Ctx, "stop", nil, nil))
 		check.Must(t, monitor.Execute(p.Ctx, "cont", nil, nil))
-		var o observation
+		o := observation{dropsDiscards: drops}
 		for resumed := false; !resumed; {
 			switch e := check.Receive(t, events, fmt.Sprint("an event of request ", i)); e.Event {
 			case "":

@@ -176,6 +176,9 @@ func (w *Watch) addCounted(failed []Drive) {
 
 	for _, d := range failed {
 		w.addLocked(fault{drive: d, event: w.reasons.of(d), counted: true})
+		if w.last != nil && w.last.drive == d { // The request that has paused the guest was no discard.
+			w.last = &fault{drive: d, event: w.last.event, counted: true}
+		}
 	}
 }
 

@@ -19,8 +19,8 @@ import (
 
 var (
 	vda = Drive{image.Disk{Target: "vda", Node: "n1", Image: image.Image{Path: "/ssd/a"}},
-		"disk0", "virtio", blockSection, "disk0"}
-	sda = Drive{image.Disk{Target: "sda", Node: "n2", Image: image.Image{Path: "/ssd/b"}}, "sata0", "sata", "", ""}
+		"disk0", "virtio", blockSection, "disk0", true}
+	sda = Drive{image.Disk{Target: "sda", Node: "n2", Image: image.Image{Path: "/ssd/b"}}, "sata0", "sata", "", "", true}
 
 	writeError = virt.DiskError{Alias: "disk0", Operation: "write", Reason: "Input/output error", Action: "report"}
 	noSpace    = virt.DiskError{Alias: "disk0", NoSpace: true, Action: "stop"}
