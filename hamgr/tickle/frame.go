@@ -3,7 +3,9 @@ package tickle
 import (
 	"bytes"
 	"errors"
+	"math"
 	"net"
+	"net/netip"
 
 	"github.com/gopacket/gopacket"
 	"github.com/gopacket/gopacket/layers"
@@ -19,6 +21,19 @@ const Window = 1024
 func isTickle(s Segment, frame []byte) bool {
 	own, err := Frame(s.Connection)
 	return err == nil && bytes.HasPrefix(frame, own)
+}
+
+// question returns a connection whose tickle ACK goes to the guest, which resets it if it has the address. Its ephemeral
+// port differs, so that firewalls treat it like the real connection, but do not end that one. An ARP probe is no
+// alternative, because a guest that is checking its new address would mistake it for a conflict (RFC 5227, 2.1.1).
+func question(c apiv1.Connection) apiv1.Connection {
+	q := apiv1.Connection{Guest: c.Peer, MAC: c.Via, Peer: c.Guest, Via: c.MAC}
+	ephemeral := &q.Guest
+	if q.Peer.Port() > q.Guest.Port() {
+		ephemeral = &q.Peer
+	}
+	*ephemeral = netip.AddrPortFrom(ephemeral.Addr(), math.MaxUint16)
+	return q
 }
 
 // Frame returns the tickle ACK for a connection: a segment from the guest to its peer whose sequence and

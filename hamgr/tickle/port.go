@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 
@@ -11,8 +12,8 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/internal/claims"
 	"github.com/hamgr/hamgr/internal/rtnl"
 )
 
@@ -33,15 +34,10 @@ type Port struct {
 	tap    *net.Interface
 	bridge string
 
-	sender *sender // exists only while connections are being tickled
-	busy   bool    // the sender was used since the last Read
-	sent   bool    // the sockets may capture tickle ACKs
-}
-
-// sender sends frames in the guest's name.
-type sender struct {
-	*claims.Port
-	taken map[netip.Addr]bool // whether a peer has an address; it has no entry before the peers were asked
+	used   map[netip.Addr]bool // the addresses that the guest has sent from since it booted
+	sender io.WriteCloser      // exists only while connections are being tickled
+	busy   bool                // the sender was used since the last Read
+	sent   bool                // the sockets may capture tickle ACKs
 }
 
 // Open starts watching a tap. Tickle ACKs enter at that tap, as if the guest had sent them. If bridge is empty, none
@@ -51,7 +47,7 @@ func Open(tap, bridge string) (*Port, error) {
 	if err != nil {
 		return nil, fmt.Errorf("tickle: look up %s: %w", tap, err)
 	}
-	p := &Port{tap: link, bridge: bridge}
+	p := &Port{tap: link, bridge: bridge, used: map[netip.Addr]bool{}}
 	if p.samples, err = listen(link, ack, sampleBuffer); err != nil {
 		return nil, fmt.Errorf("tickle: listen on %s: %w", tap, err)
 	}
@@ -119,6 +115,9 @@ func (p *Port) Read(handle func(Segment)) error {
 				return fmt.Errorf("tickle: read captured segments: %w", err)
 			}
 			if s, ok := parse(frame[:n]); ok && (!p.sent || !isTickle(s, frame[:n])) {
+				if len(p.used) < Most {
+					p.used[s.Guest.Addr()] = true
+				}
 				handle(s)
 			}
 		}
@@ -131,56 +130,49 @@ func (p *Port) Read(handle func(Segment)) error {
 	return cmp.Or(samplesErr, eventsErr)
 }
 
-// Tickle sends the tickle ACK for a connection.
+// Booted records that the guest may have lost its addresses.
+func (p *Port) Booted() { clear(p.used) }
+
+// TickleUnlessTaken is like Tickle, but finds out whether the guest still has the address. Until the guest has used it,
+// each call only asks the guest for a segment.
+func (p *Port) TickleUnlessTaken(c apiv1.Connection) error {
+	if p.bridge == "" || p.used[c.Guest.Addr()] {
+		return p.Tickle(c)
+	}
+	frame, err := Frame(question(c))
+	if err != nil {
+		return err
+	}
+	return p.sendOut(frame)
+}
+
+// Tickle sends the tickle ACK for a connection, but only if Read has seen the guest use its address. A peer may have
+// taken the address over, or DHCP may give the guest another one. libvirt's filters permit only the source of the first
+// IPv4 packet at a tap, so a tickle ACK from the old address would then cut the guest off.
 func (p *Port) Tickle(c apiv1.Connection) error {
 	frame, err := Frame(c)
-	if err != nil || p.bridge == "" {
+	switch {
+	case err != nil || p.bridge == "":
 		return err
+	case p.bridge == p.tap.Name:
+		return p.sendOut(frame)
+	case !p.used[c.Guest.Addr()]:
+		return nil
 	}
-	if p.bridge == p.tap.Name {
-		_, err = p.events.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
-		return err
+
+	if p.sender == nil {
+		if p.sender, err = input.Inject(p.tap.Name); err != nil {
+			return err
+		}
 	}
-	if err := p.openSender(c.MAC); err != nil {
-		return err
-	}
-	p.sent = true
+	p.busy, p.sent = true, true
 	_, err = p.sender.Write(frame)
 	return err
 }
 
-// TickleUnlessTaken is like Tickle, but does not send from an address that a peer has taken over. The first call for
-// an address only asks the peers.
-func (p *Port) TickleUnlessTaken(c apiv1.Connection) error {
-	if err := p.openSender(c.MAC); err != nil {
-		return err
-	}
-	for _, claim := range p.sender.Read() {
-		if _, asked := p.sender.taken[claim.IP]; asked && claim.VLAN == 0 {
-			p.sender.taken[claim.IP] = !claim.ByGuest
-		}
-	}
-
-	address := c.Guest.Addr()
-	switch taken, asked := p.sender.taken[address]; {
-	case !asked:
-		p.sender.taken[address] = false
-		return p.sender.AskPeers(claims.Address{IP: address})
-	case taken:
-		return nil
-	}
-	return p.Tickle(c)
-}
-
-func (p *Port) openSender(card string) error {
-	p.busy = true
-	if p.sender != nil {
-		return nil
-	}
-	port, err := claims.Open(p.tap.Name, card)
-	if err == nil {
-		p.sender = &sender{Port: port, taken: map[netip.Addr]bool{}}
-	}
+// sendOut sends a frame out of the tap.
+func (p *Port) sendOut(frame []byte) error {
+	_, err := p.events.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
 	return err
 }
 

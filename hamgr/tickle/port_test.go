@@ -2,18 +2,20 @@ package tickle
 
 import (
 	"bytes"
+	"fmt"
 	"net"
 	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/ethernet"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func TestNoTickleFromAnAddressThatAPeerHasTaken(t *testing.T) {
+func TestTickleWaitsUntilTheGuestUsesItsAddress(t *testing.T) {
 	h := bridge.NewHost(t)
 	h.Bridge("br0")
 	guest, peer := h.Tap("g0", "br0"), h.Tap("g1", "br0")
@@ -25,66 +27,86 @@ func TestNoTickleFromAnAddressThatAPeerHasTaken(t *testing.T) {
 		_, err := unix.Write(tap, slices.Concat(make([]byte, bridge.VnetHeader), frame))
 		h.Must(err)
 	}
-	received := func() (all []byte) {
+	received := func(tap int) (all []byte) {
 		for frame := make([]byte, 2000); ; {
-			n, err := unix.Read(peer, frame)
+			n, err := unix.Read(tap, frame)
 			if err != nil {
 				return all
 			}
 			all = append(all, frame[:n]...)
 		}
 	}
-	card, other := net.HardwareAddr{0x52, 0x54, 0, 0, 0, 1}, net.HardwareAddr{0x52, 0x54, 0, 0, 0, 3}
+	card := net.HardwareAddr{0x52, 0x54, 0, 0, 0, 1}
 	check.Until(t, "the ports forward", func() bool {
 		write(guest, built(ethernet.Announcement(card, families[0].Peer.Addr())))
-		return bytes.Contains(received(), card)
+		return bytes.Contains(received(peer), card)
 	})
 	noSegments := func() {
 		h.Must(port.Read(func(s Segment) { t.Errorf("got %+v, want no tickle ACK to count as the guest's segment", s) }))
 	}
 
 	for _, c := range families {
-		address := c.Guest.Addr()
-		fromPeer := built(ethernet.Announcement(other, address))
-		for _, step := range []struct {
-			what           string
-			tap            int
-			claim          []byte
-			asks, tickling bool
-		}{
-			{"at first", guest, built(ethernet.Announcement(card, address)), true, false},
-			{"a claim in another VLAN", peer, ethernet.InVLAN(fromPeer, 7), false, true},
-			{"the peer's claim", peer, fromPeer, false, false},
-			{"the guest's claim", guest, built(ethernet.Announcement(card, address)), false, true},
-		} {
-			write(step.tap, step.claim)
-			noSegments()
+		expect := func(when string, wantQuestion bool) {
 			h.Must(port.TickleUnlessTaken(c))
-			got := received()
-			asks, tickling := bytes.Contains(got, built(ethernet.Probe(card, address))), bytes.Contains(got, built(Frame(c)))
-			if asks != step.asks || tickling != step.tickling {
-				t.Errorf("%s, %s: got a question = %t and a tickle = %t, want %t and %t",
-					address, step.what, asks, tickling, step.asks, step.tickling)
+			asks, got := bytes.Contains(received(guest), built(Frame(question(c)))), received(peer)
+			tickles, uses := bytes.Contains(got, built(Frame(c))), bytes.Contains(got, c.Guest.Addr().AsSlice())
+			if asks != wantQuestion || tickles == wantQuestion || uses != tickles {
+				t.Errorf("%s, %s: got a question = %t and the frames %x, want a question = %t, or else a tickle ACK",
+					c.Guest, when, asks, got, wantQuestion)
 			}
+			noSegments()
 		}
+		answer := func() {
+			other := c
+			other.Peer = question(c).Guest
+			segment := built(Frame(other))
+			segment[len(segment)-20+tcpFlagsOffset] = rst
+			write(guest, segment)
+			h.Must(port.Read(func(Segment) {}))
+			received(peer)
+		}
+		expect("at first", true)
+		answer()
+		expect("after the guest's answer", false)
+		port.Booted()
+		expect("after a boot", true)
+		answer()
 	}
 	noSegments()
 	noSegments()
 	h.WantTraces(before) // An idle port needs no device.
 
-	h.Must(port.Tickle(families[0]))
+	h.Must(port.Tickle(families[1]))
+	noSegments()
+	if h.Traces() == before {
+		t.Error("got no device while connections are being tickled")
+	}
+	if port.TickleUnlessTaken(apiv1.Connection{}) == nil {
+		t.Error("got no error for a connection without addresses")
+	}
 	port.Close()
 	h.WantTraces(before)
 
-	received()
+	received(guest)
 	detached, err := Open("g0", "")
 	h.Must(err)
 	defer detached.Close()
-	if err := detached.Tickle(families[0]); err != nil || bytes.Contains(received(), card) {
-		t.Errorf("got a tickle or %v without a bridge, want neither", err)
+	if err := detached.TickleUnlessTaken(families[0]); err != nil || bytes.Contains(received(guest), card) {
+		t.Errorf("got a question or %v without a bridge, want neither", err)
 	}
-	detached.tap.Name, detached.bridge = "gone", "br0"
-	if detached.Tickle(families[0]) == nil || detached.TickleUnlessTaken(families[0]) == nil {
+	detached.tap.Name, detached.bridge, detached.used[families[0].Guest.Addr()] = "gone", "br0", true
+	if detached.TickleUnlessTaken(families[0]) == nil {
 		t.Error("got no error for a missing tap")
+	}
+}
+
+func TestQuestionKeepsThePortOfTheService(t *testing.T) {
+	for c, want := range map[apiv1.Connection]string{
+		connection("10.0.0.5:80", "192.0.2.1", 40000):  "192.0.2.1:65535 10.0.0.5:80",
+		connection("10.0.0.5:40000", "192.0.2.1", 179): "192.0.2.1:179 10.0.0.5:65535",
+	} {
+		if q := question(c); fmt.Sprint(q.Guest, q.Peer) != want || q.MAC != c.Via || q.Via != c.MAC {
+			t.Errorf("%+v: got %+v, want %s", c, q, want)
+		}
 	}
 }

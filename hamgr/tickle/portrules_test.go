@@ -2,6 +2,7 @@ package tickle
 
 import (
 	"bytes"
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -62,5 +63,36 @@ func TestTickleObeysTheRulesOfTheGuestsPort(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// libvirt's clean-traffic filter listens at a new tap, and then permits only the source address of the first IPv4
+// packet from the guest's card. A guest that has just been booted may get another address than before.
+func TestTickleTeachesAFilterNoAddress(t *testing.T) {
+	h := bridge.NewHost(t)
+	h.Bridge("br0")
+	h.Tap("g0", "br0")
+	h.Tap("g1", "br0")
+	old := families[0]
+	client, err := net.ParseMAC(old.Via)
+	h.Must(err)
+	h.Must(netlink.NeighSet(&netlink.Neigh{
+		LinkIndex: h.Link("g1").Attrs().Index, HardwareAddr: client,
+		Family: unix.AF_BRIDGE, State: netlink.NUD_NOARP, Flags: netlink.NTF_MASTER,
+	}))
+	filter := bridge.Socket(t, "g0", true)
+	port, err := Open("g0", "br0")
+	h.Must(err)
+	defer port.Close()
+
+	h.Must(port.Tickle(old))
+	for frame := make([]byte, 2000); ; {
+		n, _, err := unix.Recvfrom(filter, frame, unix.MSG_DONTWAIT)
+		if err != nil {
+			return
+		}
+		if bytes.Contains(frame[:n], old.Guest.Addr().AsSlice()) {
+			t.Fatalf("the filter saw a packet from %s before the guest had sent anything", old.Guest.Addr())
+		}
 	}
 }

@@ -68,6 +68,9 @@ func (c *Connections) Run(ctx context.Context) {
 		c.read(ctx, o)
 		if c.booted.Swap(false) { // This follows the read, which may contain segments from before the boot.
 			c.table.Booted(time.Now())
+			for _, port := range c.ports {
+				port.Booted()
+			}
 		}
 		for _, due := range c.table.Due(time.Now()) {
 			pause = wait.Sleep // The next tickle needs the whole interval.
