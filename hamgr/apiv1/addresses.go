@@ -15,4 +15,8 @@ type SourceAddress struct {
 	NIC  string `json:"nic"` // the MAC address of the guest's interface
 	MAC  string `json:"mac"`
 	VLAN int    `json:"vlan,omitempty"` // the tag that the guest gave the frames
+
+	// Lease is an IPv4 address that libvirt's DHCP snooping permits at the interface, until Expires.
+	Lease   netip.Addr `json:"lease,omitzero"`
+	Expires int64      `json:"expires,omitempty"` // in seconds since 1970
 }

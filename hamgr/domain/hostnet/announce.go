@@ -62,13 +62,18 @@ func announceNIC(ctx context.Context, n NIC, arrived time.Time) error {
 
 // AnnounceAddresses complements AnnounceAll. It announces the other addresses that the guest has used, as soon as its
 // bridge port forwards. If that takes time, it also repeats what the port has dropped of AnnounceAll. It leaves out the
-// addresses that a peer takes over meanwhile.
+// addresses that a peer takes over meanwhile. It first passes the guest's DHCP leases to libvirt's filter.
 //
 // The frames enter at the tap. Frames from the bridge would reach the guest too, whose own bridge would then look for
 // its containers outside. They pass the guest's output buffer and gate, so they are safe to send at any time.
 func AnnounceAddresses(ctx context.Context, n NIC, used []apiv1.SourceAddress) error {
 	ctx, cancel := context.WithTimeout(ctx, MaxBlocked)
 	defer cancel()
+	return errors.Join(grantLeases(ctx, n, used), announceAtPort(ctx, n, used))
+}
+
+// announceAtPort is the part of AnnounceAddresses that waits for the bridge port.
+func announceAtPort(ctx context.Context, n NIC, used []apiv1.SourceAddress) error {
 	began, wasBlocked := time.Now(), false
 	owned := func() []apiv1.SourceAddress {
 		used = StillOwned([]NIC{n}, used, began)
@@ -93,7 +98,7 @@ func AnnounceAddresses(ctx context.Context, n NIC, used []apiv1.SourceAddress) e
 	if err != nil {
 		return err
 	}
-	return errors.Join(announceSources(ctx, n, owned, n.Port.inEachVLAN(rarpFrame(own))), greetGuest(n))
+	return errors.Join(announceSources(ctx, n, owned, announcements(n, own)), greetGuest(n))
 }
 
 // greetGuest tells a guest about its gateway on this host, and asks it for its multicast groups.
@@ -185,10 +190,18 @@ func announce(ctx context.Context, n NIC, arrived time.Time) error {
 		arrived = arrived.Add(time.Since(began)) // On a busy host, the new device could take the whole window.
 	}
 
-	requests, gateways := n.Port.inEachVLAN(rarpFrame(guest)), gatewayFrames(device)
+	requests, gateways := announcements(n, guest), gatewayFrames(device)
 	return repeatAnnouncement(ctx, arrived, func() error {
 		return errors.Join(writeFrames(asGuest, requests), writeFrames(asHost, gateways))
 	})
+}
+
+// announcements returns the frames that tell the switches where the card of an interface is, in each of its VLANs.
+func announcements(n NIC, card net.HardwareAddr) [][]byte {
+	if n.Filtered {
+		return n.Port.inEachVLAN(rarpFrame(card), anonymousFrame(card, n.Snooped))
+	}
+	return n.Port.inEachVLAN(rarpFrame(card))
 }
 
 // gatewayFrames returns ARP announcements (RFC 5227, section 3) of the host's IPv4 addresses on a bridge. If each host

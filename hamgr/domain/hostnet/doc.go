@@ -5,7 +5,7 @@
 // Start with segment.go, which describes a bridge or one VLAN of it.
 //
 //	taps              taps.go, port*.go, replug.go, isolated.go
-//	announcements     announce.go, ownership.go, address*.go, arp.go, multicast.go
+//	announcements     announce.go, ownership.go, address*.go, arp.go, multicast.go, nwfilter.go
 //	bridges           link*.go, uplink*.go, openvswitch.go, spanningtree.go
 //	testing a bridge  bridgecheck.go, probes.go, filters.go, testport.go
 //	reachability      reach.go, tapmonitor.go, counter.go, blockedport.go

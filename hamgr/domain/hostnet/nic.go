@@ -8,6 +8,7 @@ type NIC struct {
 	Network string `json:"network,omitempty"` // the name of the libvirt network, or else of the bridge
 
 	Filtered    bool `json:"filtered,omitempty"`     // the interface has a libvirt network filter
+	Snooped     bool `json:"snooped,omitempty"`      // that filter permits only the addresses that DHCP has granted
 	OpenVSwitch bool `json:"open_vswitch,omitempty"` // the bridge is an Open vSwitch
 	Configured  bool `json:"configured,omitempty"`   // libvirt sets VLANs or isolation on the bridge port
 

@@ -20,7 +20,7 @@ func NICsOf(d *libvirtxml.Domain) (nics []NIC) {
 		}
 		nic := NIC{
 			Tap: n.Target.Dev, MAC: n.MAC.Address, Network: guestxml.NetworkOf(n),
-			Filtered: n.FilterRef != nil, Port: portOf(n),
+			Filtered: n.FilterRef != nil, Snooped: snoopsDHCP(n.FilterRef), Port: portOf(n),
 		}
 		nic.Configured = nic.Port != hostnet.Port{}
 		if v := n.VirtualPort; v != nil && v.Params != nil && v.Params.OpenVSwitch != nil {
@@ -52,6 +52,12 @@ func (i Info) NamedNICs() ([]NIC, error) {
 		}
 	}
 	return nics, nil
+}
+
+func snoopsDHCP(filter *libvirtxml.DomainInterfaceFilterRef) bool {
+	return filter != nil && slices.ContainsFunc(filter.Parameters, func(p libvirtxml.DomainInterfaceFilterParam) bool {
+		return p.Name == "CTRL_IP_LEARNING" && strings.EqualFold(p.Value, "dhcp")
+	})
 }
 
 func portOf(n libvirtxml.DomainInterface) hostnet.Port {

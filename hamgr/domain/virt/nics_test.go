@@ -41,7 +41,10 @@ func TestNICs(t *testing.T) {
 		<interface type='bridge'><mac address='52:54:00:00:00:01'/><source bridge='br0'/><target dev='vnet0'/></interface>
 		<interface type='bridge'><mac address='52:54:00:00:00:02'/><source bridge='ovs0'/>
 			<virtualport type='openvswitch'><parameters interfaceid='fa634761-98f6-40c2-bc7a-8ceeb54e746e'/></virtualport><target dev='vnet1'/></interface>
-		<interface type='bridge'><mac address='52:54:00:00:00:03'/><source bridge='br0'/><target dev='vnet2'/><filterref filter='clean-traffic'/></interface>
+		<interface type='bridge'><mac address='52:54:00:00:00:03'/><source bridge='br0'/><target dev='vnet2'/><filterref filter='clean-traffic'>
+			<parameter name='CTRL_IP_LEARNING' value='any'/><parameter name='OTHER' value='dhcp'/></filterref></interface>
+		<interface type='bridge'><mac address='52:54:00:00:00:04'/><source bridge='br0'/><target dev='vnet3'/><filterref filter='clean-traffic'>
+			<parameter name='CTRL_IP_LEARNING' value='DHCP'/></filterref></interface>
 	</devices></domain>`)
 	must(t, err)
 	want := []NIC{
@@ -49,6 +52,7 @@ func TestNICs(t *testing.T) {
 		{Tap: "vnet1", MAC: "52:54:00:00:00:02", Bridge: "ovs0", Network: "ovs0", OpenVSwitch: true,
 			Port: hostnet.Port{Interface: "fa634761-98f6-40c2-bc7a-8ceeb54e746e"}},
 		{Tap: "vnet2", MAC: "52:54:00:00:00:03", Bridge: "br0", Network: "br0", Filtered: true},
+		{Tap: "vnet3", MAC: "52:54:00:00:00:04", Bridge: "br0", Network: "br0", Filtered: true, Snooped: true},
 	}
 	if got := NICsOf(&d); !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

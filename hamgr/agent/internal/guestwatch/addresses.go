@@ -59,6 +59,18 @@ func (p *Ports) setAddresses(a *hostnet.Addresses) {
 	p.addresses = a
 }
 
+// leases returns the DHCP leases that libvirt's filters on another host would have to know.
+func (p *Ports) leases(o core.Protection) []apiv1.SourceAddress {
+	p.mu.Lock()
+	nics := p.nics
+	p.mu.Unlock()
+	leases, err := hostnet.SnoopedLeases(o.UUID, nics)
+	if err != nil {
+		p.log.Warn("after a move or a failover, the guest's network filter may block it until it renews its lease", "err", err)
+	}
+	return leases
+}
+
 // list returns the addresses that the guest has recently used, here or on its previous host.
 func (p *Ports) list() []apiv1.SourceAddress {
 	p.mu.Lock()

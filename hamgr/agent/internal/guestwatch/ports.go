@@ -130,7 +130,8 @@ func (p *Ports) ask(ctx context.Context, o core.Protection) (why string, err err
 	}
 	ctx, cancel := context.WithTimeout(ctx, portsTimeout)
 	defer cancel()
-	why, err = p.node.Host(p.node.Cluster.State().Nodes[o.Backup]).PreparePorts(ctx, p.domain, o.Generation, p.list())
+	used := append(p.leases(o), p.list()...)
+	why, err = p.node.Host(p.node.Cluster.State().Nodes[o.Backup]).PreparePorts(ctx, p.domain, o.Generation, used)
 	if err != nil && !errors.Is(err, apiv1.ErrNoDomain) { // An older host does not know the request, and never will.
 		return "", fmt.Errorf("%s did not report the state of its bridge ports: %w", o.Backup, err)
 	}
