@@ -6,10 +6,12 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
 // reporter sends a primary's commands to the cluster.
@@ -35,6 +37,19 @@ func (r *reporter) fenceIfPromised(c core.Command) {
 	}
 }
 
+// recordImagesTimeout is how long the report of a shutdown waits for storage that hangs.
+const recordImagesTimeout = 3 * time.Second
+
+// recordImages must precede a ShutDown command. Once that is accepted, the user may replace the guest's storage.
+func (r *reporter) recordImages(c core.Command) {
+	if c.Kind != core.ShutDown {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.lifetime, recordImagesTimeout)
+	defer cancel()
+	_ = image.RecordShutdown(ctx, r.node.Libvirt, c.Domain) // The next regular check of the disks tries again.
+}
+
 // withShutdownCause adds libvirt's reason to a ShutDown command, and converts the command to a form that all nodes
 // understand.
 func (r *reporter) withShutdownCause(c core.Command) core.Command {
@@ -54,6 +69,7 @@ func (r *reporter) Propose(c core.Command) error {
 			r.log.Warn("without the cluster, this host might start a guest that is running elsewhere", "err", err)
 		}
 	}
+	r.recordImages(c)
 	err := r.node.Propose(r.lifetime, r.withShutdownCause(c))
 	if err != nil && !core.Refused(err) {
 		r.log.Warn("the managers have not decided; retrying", "command", c.Kind, "err", err)
@@ -76,6 +92,7 @@ func (r *reporter) tellThen(c core.Command, answered func()) *answer {
 			defer answered()
 		}
 		r.fenceIfPromised(c)
+		r.recordImages(c)
 		if err := r.node.Tell(r.lifetime, r.withShutdownCause(c)); core.Refused(err) {
 			a.refused.Store(&err)
 		}

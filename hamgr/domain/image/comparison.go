@@ -59,7 +59,7 @@ func (c comparison) evaluate(report *apiv1.GuestDisks) diskRecord {
 		updated.Replaced = c.mayBeOutdated(c.running)
 	default: // The guest has been started since the previous check.
 		found := c.runningImages()
-		updated.Replaced = updated.Replaced || len(found[writtenLater]) > 0 || c.anyPathLeadsElsewhere()
+		updated.Replaced = updated.Replaced || c.runsFromUnprovenImage(found[writtenLater])
 		maps.Copy(rolledBack, found[outdated])
 		maps.Copy(rolledBack, found[undecided])
 		if len(rolledBack) > 0 {
@@ -103,15 +103,15 @@ func (c comparison) recordWithLaterCopies() diskRecord {
 	updated, doubtful := c.record, map[string]string{}
 	updated.Disks = maps.Clone(c.record.Disks)
 	for target, newest := range c.record.Disks {
-		// The record may have been restored from a backup together with the image, so other copies must be kept.
-		updated.Replaced = updated.Replaced || c.wasCopiedInPlace(newest.Path)
+		updated.Replaced = updated.Replaced || c.wasCopiedInPlace(newest.Path) && !c.isExactCopy(newest.Path, newest.Path)
 		defined, ok := c.successor(c.defined, target, newest)
 		if !ok {
 			continue
 		}
 		switch f := c.freshness(newest.Path, defined.Path, time.Time{}); {
 		case f == writtenLater:
-			updated.Disks[target], updated.Replaced = defined, true
+			updated.Disks[target] = defined
+			updated.Replaced = updated.Replaced || !c.isExactCopy(newest.Path, defined.Path)
 		case f == upToDate && isNetworkID(defined.Path): // The record follows the addresses of its servers.
 			updated.Disks[target] = defined
 		case f == undecided:
@@ -120,6 +120,25 @@ func (c comparison) recordWithLaterCopies() diskRecord {
 	}
 	updated.Undecided = sortedPaths(doubtful)
 	return updated
+}
+
+// runsFromUnprovenImage reports whether the guest has been started from other files than the recorded ones, which may
+// lack some of its writes. later has the images that are at new paths, by target.
+func (c comparison) runsFromUnprovenImage(later map[string]string) bool {
+	for target, path := range later {
+		if !c.isExactCopy(c.record.Disks[target].Path, path) {
+			return true
+		}
+	}
+	for _, image := range c.running {
+		if c.checkStorage(image.Path) == nil {
+			continue
+		}
+		if !c.wasCopiedInPlace(image.Path) || !c.isExactCopy(image.Path, image.Path) {
+			return true
+		}
+	}
+	return false
 }
 
 // runningImages returns the paths of the running images, by their freshness and their target.

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/storageid"
@@ -76,6 +79,45 @@ func (c comparison) recognize(path string, info fs.FileInfo) error {
 		return nil
 	}
 	return fmt.Errorf("%w; %w", moved, errUnrecognized)
+}
+
+// isExactCopy reports whether the file at path is what the guest has left in a newest image, so that no other copy of
+// the guest has more data.
+func (c comparison) isExactCopy(newest, path string) bool {
+	info, err := statImage(context.Background(), path)
+	return err == nil && c.record.Contents[newest].matches(info) && c.recordIsCurrent()
+}
+
+// recordIsCurrent is false if the guest may have been replicated since the record was written, which happens when a
+// record is restored from a backup together with the images. A shutdown and a start raise the generation by one each.
+// A later run with a replica, and its end, would have raised it further.
+func (c comparison) recordIsCurrent() bool {
+	off := c.record.Generation
+	if c.record.Run != "" {
+		off++
+	}
+	return c.last.Generation <= off+1
+}
+
+// RecordShutdown records what a guest that is off has left in its newest images. Call it before anybody is told of the
+// shutdown, because the images may be copied to other storage immediately. Errors: virt.ErrNoDomain.
+func RecordShutdown(ctx context.Context, h *virt.Host, name string) error {
+	// WithDomain serializes this with CheckNewest.
+	return h.WithDomain(ctx, name, "record the disks of", func(d *libvirt.Domain) error {
+		if active, err := d.IsActive(); active || err != nil {
+			return err
+		}
+		r, err := loadRecord(recordPath(h, name))
+		if err != nil {
+			return err
+		}
+		contents := comparison{record: r, diskDir: h.Images.Own}.contentsFor(r)
+		if maps.Equal(contents, r.Contents) {
+			return nil
+		}
+		r.Contents = contents
+		return r.save(recordPath(h, name))
+	})
 }
 
 // isBesideRecord reports whether the data of an image is in disk_dir, so that it is copied together with its record.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -208,7 +209,8 @@ func TestCopiedFileSystemKeepsTheNewestDisk(t *testing.T) {
 					return
 				}
 				g.wantStart(newest)
-				if got, want := g.report(false).Replaced, c.replaced != "original"; got != want {
+				unproven := c.replaced == "disk_dir" && name != "disk_dir" // It is accepted without its content.
+				if got, want := g.report(false).Replaced, unproven; got != want {
 					t.Errorf("got replaced = %v, want %v", got, want)
 				}
 				must(t, AcknowledgeReplaced(t.Context(), g.h, "g1"))
@@ -217,6 +219,89 @@ func TestCopiedFileSystemKeepsTheNewestDisk(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A guest has run in generation 4. Its shutdown begins generation 5, and its start generation 6. hamgr may first see
+// the copy of its image at any of these steps.
+func TestExactCopyKeepsTheReplicaWheneverItIsNoticed(t *testing.T) {
+	inPlace := func(t *testing.T, path string) string {
+		replaceDisk(t, filepath.Dir(path), "-a")
+		return path
+	}
+	elsewhere := func(t *testing.T, path string) string {
+		must(t, exec.Command("cp", "-a", path, path+".new").Run())
+		return path + ".new"
+	}
+	for where, copyOf := range map[string]func(*testing.T, string) string{"in place": inPlace, "elsewhere": elsewhere} {
+		for name, c := range map[string]struct {
+			generation uint64
+			run        string
+			written    bool
+			replaced   bool
+		}{
+			"while it is off":              {generation: 5},
+			"before its start":             {generation: 6},
+			"after its start":              {generation: 6, run: "second"},
+			"after its first write":        {generation: 6, run: "second", written: true, replaced: true},
+			"restored after a later run":   {generation: 7, replaced: true},
+			"restored and started as well": {generation: 8, run: "second", replaced: true},
+		} {
+			t.Run(where+", "+name, func(t *testing.T) {
+				g, path := newStoppedGuest(t), writtenAt(t, mountedDir(t)+"/a.raw", monthBefore)
+				g.define(fileDiskXML(path))
+				must(t, afterRun(t, g.h.Images.Own, path).record.save(recordPath(g.h, "g1")))
+				writtenAt(t, path, shutdownTime)
+				must(t, RecordShutdown(t.Context(), g.h, "g1"))
+				record, err := loadRecord(recordPath(g.h, "g1"))
+				must(t, err)
+
+				path = copyOf(t, path)
+				l := comparison{record: record, defined: onVDA(path), last: LastRun{Generation: c.generation}}
+				if l.run.ID = c.run; c.run != "" {
+					l.running = l.defined
+				}
+				if c.written {
+					writtenAt(t, path, shutdownTime.Add(time.Hour))
+				}
+				var report apiv1.GuestDisks
+				if l.evaluate(&report); report.Replaced != c.replaced || report.Problem() != "" || report.Disks[0].Error != "" {
+					t.Errorf("got %+v, want no problem, and replaced = %t", report, c.replaced)
+				}
+			})
+		}
+	}
+}
+
+// The record of a guest that has never been seen running has the generation in which it was off.
+func TestRecordWithoutARunIsCurrentOnlyUntilTheStart(t *testing.T) {
+	for generation, want := range map[uint64]bool{5: true, 6: false} {
+		c := comparison{record: diskRecord{Generation: 4}, last: LastRun{Generation: generation}}
+		if got := c.recordIsCurrent(); got != want {
+			t.Errorf("generation %d: got %t, want %t", generation, got, want)
+		}
+	}
+}
+
+func TestShutdownIsRecordedOnlyForAKnownGuestThatIsOff(t *testing.T) {
+	g, path := newStoppedGuest(t), writtenAt(t, t.TempDir()+"/a.raw", shutdownTime)
+	g.define(fileDiskXML(path))
+	must(t, RecordShutdown(t.Context(), g.h, "g1"))
+	if _, err := os.Stat(recordPath(g.h, "g1")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want no record", err)
+	}
+
+	must(t, afterRun(t, g.h.Images.Own, path).record.save(recordPath(g.h, "g1")))
+	must(t, g.h.WithDomain(t.Context(), "g1", "start", (*libvirt.Domain).Create))
+	must(t, RecordShutdown(t.Context(), g.h, "g1"))
+	must(t, g.h.WithDomain(t.Context(), "g1", "stop", (*libvirt.Domain).Destroy))
+	if r, err := loadRecord(recordPath(g.h, "g1")); err != nil || r.Contents[path].Final {
+		t.Errorf("got %+v (%v), want no final content while the guest runs", r, err)
+	}
+
+	must(t, errors.Join(os.Remove(recordPath(g.h, "g1")), os.Mkdir(recordPath(g.h, "g1"), 0o700)))
+	if RecordShutdown(t.Context(), g.h, "g1") == nil {
+		t.Error("got no error for a record that cannot be read")
 	}
 }
 

@@ -74,16 +74,6 @@ func (c comparison) checkStorage(path string) error {
 	return nil
 }
 
-// anyPathLeadsElsewhere reports whether the guest runs from a recorded path that now leads to other storage.
-func (c comparison) anyPathLeadsElsewhere() bool {
-	for _, image := range c.running {
-		if c.checkStorage(image.Path) != nil {
-			return true
-		}
-	}
-	return false
-}
-
 // wasCopiedInPlace reports whether a recorded path leads to other storage, on which the image has been recognized.
 func (c comparison) wasCopiedInPlace(path string) bool {
 	if c.checkStorage(path) == nil {
