@@ -256,13 +256,15 @@ func TestGuestThatCannotResumeKeepsItsLastCopy(t *testing.T) {
 	}
 	r.more(t, 10)
 
-	t.Log("After a power failure, it boots from the replica's disks.")
+	t.Log("After a power failure, it can be booted from the replica's disks.")
 	onHost(t, b, "h2", lock)
 	powerOff(t, b, "h1")
 	awaitAll(t, b, "g1 is lost", func(p apiv1.ProtectionStatus) bool { return p.Phase == core.Lost })
 	onHost(t, b, "h2", unlockImages)
-	t.Log(tell(t, b, "h3", "events", "g1"), tell(t, b, "h3", "disks", "g1"), tell(t, b, "h3", "explain", "g1"))
-	tell(t, b, "h3", "start", "g1")
+	until(t, b, func() error { // The managers have to find the copy first.
+		_, err := b.Hamgr(t.Context(), "h3", "start", "--lose-newer-writes", "g1")
+		return err
+	})
 	r.more(t, 10)
 	r.check(t)
 }
