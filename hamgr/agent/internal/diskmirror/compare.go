@@ -39,6 +39,7 @@ func (m *Mirror) copyDifferent(unchanged *wire.Moment) error {
 func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64)) (err error) {
 	sender := m.session.Sender
 	var asked []wire.Sums // the backup host compares while the next checksums are computed
+	sent := 0             // how many of those the backup host has received
 	settle := func(keep int) error {
 		if keep == 0 {
 			if err := m.reads.Wait(); err != nil {
@@ -46,8 +47,16 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 			}
 		}
 		for len(asked) > keep {
+			for ; sent < min(len(asked), sumsAhead+1); sent++ {
+				if err := m.queue.awaitBulkCredit(from.disk); err != nil { // The backup host writes the equal blocks too.
+					return err
+				}
+				if err := sender.Sums(m.ctx, asked[sent]); err != nil {
+					return err
+				}
+			}
 			q := asked[0]
-			asked = asked[1:]
+			asked, sent = asked[1:], sent-1
 			if err := m.sendDifferent(q, from); err != nil {
 				return err
 			}
@@ -75,10 +84,7 @@ func (m *Mirror) compare(from *reader, onlyDirty bool, progress func(at uint64))
 		}
 		err = m.reads.Then(func() error {
 			asked = append(asked, q)
-			if err := m.queue.awaitBulkCredit(q.Disk); err != nil { // The backup host writes the equal blocks too.
-				return err
-			}
-			return sender.Sums(m.ctx, q)
+			return nil
 		})
 		if err != nil {
 			return err
