@@ -160,6 +160,9 @@ func TestGrantLimitsTheWritesThatWaitForTheDevice(t *testing.T) {
 	p.reads.add(-1)
 	check.Receive(t, p.changed, "their progress is news")
 	wantWrites("afterwards", 20_000, 10_000)
+	if p.reads.add(-1); len(p.changed) > 0 {
+		t.Error("got news of reads that change no grant")
+	}
 }
 
 func TestReadsOfAWrite(t *testing.T) {
@@ -212,5 +215,17 @@ func TestPartialWritesAreReadBeforeTheirCommit(t *testing.T) {
 	}
 	if got := f.pacer.reads.pending.Load(); got != 0 {
 		t.Errorf("got %d pending reads, want none", got)
+	}
+}
+
+func TestReadAheadForAMergeEndsAtItsLimit(t *testing.T) {
+	f := newFaulty(t, rawDisk, 32*mib)
+	pace(t, f.Disks)
+	check.Must(t, volume.Evict(f.Path(0)))
+	f.readAhead(f.files[0], 0, mib)
+	for at, want := range map[int64]bool{mib / 2: true, 31 * mib: false} {
+		if cached := !(filePart{f.files[0], at, 4096}).start(); cached != want {
+			t.Errorf("got cached = %t at %d, want %t", cached, at, want)
+		}
 	}
 }

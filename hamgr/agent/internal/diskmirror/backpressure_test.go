@@ -231,8 +231,13 @@ func TestEpochsTakeMorePartialWritesWhileTheirCommitsAreFast(t *testing.T) {
 			}
 		}
 
+		m := &Mirror{queue: q}
 		check.Must(t, q.put(wire.DiskWrite{Length: 512, Data: make([]byte, 512)}))
-		commit(time.Millisecond)
+		if got := m.PendingBytes(); got != 512 {
+			t.Errorf("got %d pending bytes, want their size and not their weight", got)
+		}
+		time.AfterFunc(2*slowReads, m.Shipped) // The memory takes long.
+		commit(2*slowReads + time.Millisecond)
 		check.Must(t, q.put(wire.DiskWrite{Length: 4096, Data: make([]byte, 4096)}))
 		if commit(2 * slowReads); q.epochs.trust != 1 {
 			t.Errorf("got a trust of %d after commits that say nothing about reads, want 1", q.epochs.trust)

@@ -54,7 +54,7 @@ func TestWritesWaitForCredit(t *testing.T) {
 		wantWait(t, "a write whose grant never comes", writePage(t, q, 0), maxCreditWait)
 		wantWait(t, "the guest in total", (&Mirror{queue: q}).Load().ForCredit, 70*time.Millisecond+maxCreditWait)
 
-		undo := q.widen()
+		undo := (&Mirror{queue: q}).WaiveCredit()
 		wantWait(t, "a write for which QEMU waits", writePage(t, q, 0), 0)
 		undo()
 		began := time.Now()
@@ -163,7 +163,10 @@ func TestCheckpointWaitsUntilThePreviousOneIsPaidFor(t *testing.T) {
 			for q.put(wire.DiskWrite{Length: 4096, Data: megabyte[:4096]}) == nil {
 			}
 		}()
-		wantWait(t, "a checkpoint without a new grant", await(), maxRepayment)
+		<-time.After(delayTick / 2) // The end of its wait falls between two ticks of the writer.
+		if got := await(); got != maxRepayment {
+			t.Errorf("a checkpoint without a new grant waited for %v, want %v", got, maxRepayment)
+		}
 		time.AfterFunc(120*time.Millisecond, func() { grantWrites(q, 32, 0) })
 		wantWait(t, "a checkpoint with a debt", await(), 120*time.Millisecond)
 		wantWait(t, "a checkpoint without one", await(), 0)

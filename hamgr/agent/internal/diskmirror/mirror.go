@@ -90,6 +90,12 @@ func (m *Mirror) lift(by int) {
 	}
 }
 
+// WaiveCredit lets writes pass without credit until undo is called. The queue keeps a limit.
+func (m *Mirror) WaiveCredit() (undo func()) { return m.queue.widen() }
+
+// Shipped records that a checkpoint has been sent, so that the time for its memory is not blamed on the disks.
+func (m *Mirror) Shipped() { m.queue.update(func() { m.queue.tail.shipped = time.Now() }) }
+
 // Load returns the totals of the session.
 func (m *Mirror) Load() Load {
 	m.queue.mu.Lock()
@@ -104,7 +110,7 @@ func (m *Mirror) Epoch() uint64 { return m.queue.open().epoch }
 func (m *Mirror) PendingWrites() uint64 { return m.queue.open().count }
 
 // PendingBytes returns the size of those writes.
-func (m *Mirror) PendingBytes() int { return m.queue.open().bytes }
+func (m *Mirror) PendingBytes() int { return m.queue.open().data }
 
 // Written signals that the open epoch has received a write.
 func (m *Mirror) Written() <-chan struct{} { return m.queue.wrote }

@@ -46,6 +46,7 @@ type batch struct {
 	writes []wire.DiskWrite
 	count  uint64 // all writes of the epoch, including those that were sent
 	bytes  int    // their total weight
+	data   int    // their total size
 }
 
 func newQueue(ctx context.Context, abort func(error)) *queue {
@@ -140,6 +141,7 @@ func (q *queue) add(disk int, bulk bool, next func() wire.DiskWrite) error {
 		q.credit.of(disk).admitted.Add(w)
 		open.count++
 		open.bytes += weight
+		open.data += len(w.Data)
 		q.queued += len(w.Data)
 		q.load.Bytes += uint64(len(w.Data))
 		if len(open.writes) == 1 { // run may wait for it
@@ -254,6 +256,7 @@ func (q *queue) endEpoch() (writes uint64, err error) {
 	wait.Notify(q.hurry)
 	q.credit.endEpoch()
 	q.tail.closed = time.Now()
+	q.tail.shipped = q.tail.closed
 	q.broadcast()
 	return open.count, q.failed
 }

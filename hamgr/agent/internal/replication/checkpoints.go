@@ -244,6 +244,7 @@ func (c *checkpoints) Commit(e *protocol.Epoch) (err error) {
 		return fmt.Errorf("backup host %s: %w", c.policy.Backup, err)
 	}
 
+	c.disks.Shipped()
 	releaseEarly(c.output)
 	if e.Answer, err = c.awaitCommit(c.checkpoint, e.Number); err != nil {
 		return err

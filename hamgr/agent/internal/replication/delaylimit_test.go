@@ -94,7 +94,7 @@ func TestLastPassIsBounded(t *testing.T) {
 	for hold, want := range map[time.Duration]time.Duration{0: time.Second + pacing.MaxDelay, lastPassInputHold: pacing.MaxDelay} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, core.Buffer)
-			p := lastPass{limit: f.limit, input: f.input, disks: &liftCounter{}}
+			p := lastPass{limit: f.limit, input: f.input, waiveCredit: new(waivers).waive}
 			p.running()
 			check.Must(t, wait.Sleep(f.link.ctx, time.Minute)) // libvirt is down early in the copy.
 			p.approaching()
@@ -118,15 +118,17 @@ func TestLastPassIsBounded(t *testing.T) {
 	}
 }
 
-type liftCounter struct{ atomic.Int32 }
+type waivers struct{ atomic.Int32 }
 
-func (c *liftCounter) LiftLimit()    { c.Add(1) }
-func (c *liftCounter) RestoreLimit() { c.Add(-1) }
+func (w *waivers) waive() (undo func()) {
+	w.Add(1)
+	return func() { w.Add(-1) }
+}
 
 func TestWritesNeedNoCreditWhileQEMUPausesTheGuest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, lifts := newFixture(t, core.Buffer), &liftCounter{}
-		p := lastPass{limit: f.limit, input: f.input, disks: lifts}
+		f, waived := newFixture(t, core.Buffer), &waivers{}
+		p := lastPass{limit: f.limit, input: f.input, waiveCredit: waived.waive}
 		for i, step := range []struct {
 			do    func()
 			after time.Duration
@@ -136,8 +138,8 @@ func TestWritesNeedNoCreditWhileQEMUPausesTheGuest(t *testing.T) {
 			{p.running, 2 * unconfirmed, 1}, {func() { p.end() }, time.Second, 0},
 		} {
 			step.do()
-			if <-time.After(step.after); lifts.Load() != step.want {
-				t.Errorf("step %d: got %d lifts, want %d", i, lifts.Load(), step.want)
+			if <-time.After(step.after); waived.Load() != step.want {
+				t.Errorf("step %d: got %d waivers, want %d", i, waived.Load(), step.want)
 			}
 		}
 	})
@@ -147,7 +149,7 @@ func TestWritesNeedNoCreditWhileQEMUPausesTheGuest(t *testing.T) {
 func TestInputFlowsDuringFurtherPasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, core.Buffer)
-		p := lastPass{limit: f.limit, input: f.input, disks: &liftCounter{}}
+		p := lastPass{limit: f.limit, input: f.input, waiveCredit: new(waivers).waive}
 		p.holdInput()
 		for i, step := range []struct {
 			after          time.Duration

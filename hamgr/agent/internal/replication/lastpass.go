@@ -23,18 +23,12 @@ type lastPass struct {
 	mu          sync.Mutex // guards the fields below
 	limit       *delayLimit
 	input       *inputCopies
-	disks       writeLimit
-	silence     *time.Timer // lifts the limit of the disks; nil until a pause is possible
-	possible    bool        // see approaching
-	seenRunning time.Time   // zero until QEMU has first confirmed that the guest runs
-	inputHeld   time.Time   // until then, even a running guest receives nothing
-	needless    time.Time   // a guest that still runs then gets its input again; zero during the first pass
-}
-
-// writeLimit is the part of diskmirror.Mirror that lastPass uses.
-type writeLimit interface {
-	LiftLimit()
-	RestoreLimit()
+	waiveCredit func() (undo func())
+	stopWatch   func()    // undoes watchSilence; nil until a pause is possible
+	possible    bool      // see approaching
+	seenRunning time.Time // zero until QEMU has first confirmed that the guest runs
+	inputHeld   time.Time // until then, even a running guest receives nothing
+	needless    time.Time // a guest that still runs then gets its input again; zero during the first pass
 }
 
 // progress is called regularly during the copy. sentOnce means that the first pass is complete.
@@ -78,19 +72,19 @@ func (p *lastPass) approaching() {
 	}
 }
 
-// watchSilence lifts the limit of the disks unless it is called again soon. QEMU pauses a guest only when all of its
-// writes are complete, so they must not wait for credit then. The caller holds mu.
+// watchSilence waives the credit of the disks unless it is called again soon. QEMU pauses a guest only when all of its
+// writes are complete, so they must not wait then. The caller holds mu.
 func (p *lastPass) watchSilence() {
-	p.stopWatching()
-	p.silence = time.AfterFunc(unconfirmed, p.disks.LiftLimit)
-}
-
-// stopWatching undoes watchSilence. The caller holds mu.
-func (p *lastPass) stopWatching() {
-	if p.silence != nil && !p.silence.Stop() {
-		p.disks.RestoreLimit()
+	if p.stopWatch != nil {
+		p.stopWatch()
 	}
-	p.silence = nil
+	waived := make(chan func(), 1)
+	silence := time.AfterFunc(unconfirmed, func() { waived <- p.waiveCredit() })
+	p.stopWatch = sync.OnceFunc(func() {
+		if !silence.Stop() {
+			(<-waived)()
+		}
+	})
 }
 
 // holdInput holds incoming packets, because the guest is about to be paused.
@@ -106,7 +100,9 @@ func (p *lastPass) end() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.limit.end()
-	p.stopWatching()
+	if p.stopWatch != nil {
+		p.stopWatch()
+	}
 	if !p.possible || p.seenRunning.IsZero() {
 		return 0
 	}

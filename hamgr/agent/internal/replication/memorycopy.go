@@ -25,7 +25,7 @@ func (c *checkpoints) copyMemory() (err error) {
 	ctx, limit := limitCopy(c.ctx)
 	defer limit.end()
 
-	pause := &lastPass{limit: c.limit, input: c.input, disks: c.disks}
+	pause := &lastPass{limit: c.limit, input: c.input, waiveCredit: c.disks.WaiveCredit}
 	defer func() { c.stats.otherPause(pause.end()) }()
 
 	bandwidth, pacer := c.node.Rates().SyncBandwidth, newMemoryPacer(c.link, c.stats)
