@@ -5870,6 +5870,10 @@ components:
       type: object
     SourceAddress:
       properties:
+        expires:
+          type: integer
+        lease:
+          type: string
         mac:
           type: string
         nic:
