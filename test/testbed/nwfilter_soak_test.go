@@ -53,7 +53,7 @@ virsh -q define /tmp/guest.xml && virsh -q start %[2]s`, filter, g.Name))
 // concurrent changes fail, so that libvirt takes the tap down.
 func wantPermitted(t *testing.T, b *Bed, host, address string) {
 	t.Helper()
-	awaitOn(t, b, host, "ebtables-save | grep -e '-A I-vnet.*--ip-src "+address+" '")
+	awaitOn(t, b, host, "ebtables-save | grep -e '-A I-.*--ip-src "+address+" '")
 }
 
 // leaseAddress plays a DHCP server that grants a guest its address for an hour.
