@@ -10,6 +10,7 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
@@ -97,6 +98,21 @@ func TestCopySendsWhatTheBackupHostLacks(t *testing.T) {
 			}
 		})
 		t.Run(c.name+" with a failure", func(t *testing.T) { failEachCommand(t, setUp, (*Mirror).copy) })
+	}
+}
+
+func TestSyncChoosesTheEpochsOfItsMode(t *testing.T) {
+	for mode, want := range map[core.Mode]epochSize{core.ModeRestart: diskEpochs, core.Buffer: checkpointEpochs} {
+		m, _ := mirrorOnFakeQEMU(t, nil)
+		replica, err := storage.CreateDisks(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: fakeSize}})
+		check.Must(t, err)
+		t.Cleanup(func() { replica.Close() })
+		connectReplica(t, m, replica)
+		m.session.Policy.Mode = mode
+		_, err = m.Sync()
+		if m.Close(true); err != nil || m.queue.epochs != want {
+			t.Errorf("%s: got %+v and %v, want %+v", mode, m.queue.epochs, err, want)
+		}
 	}
 }
 

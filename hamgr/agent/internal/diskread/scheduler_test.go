@@ -203,3 +203,14 @@ func TestReadCoversOnlyNeighbours(t *testing.T) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
+
+func TestRequestThatEndsBeforeItsTurnFails(t *testing.T) {
+	r, read := &Reader{Node: &node.Node{}}, []func() error{func() error { return nil }}
+	check.Must(t, r.runAll(t.Context(), read))
+	check.Send(t, r.reads.turn, struct{}{}, "another request takes its turn")
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(unix.EPIPE)
+	if err := r.runAll(ctx, read); !errors.Is(err, unix.EPIPE) {
+		t.Errorf("got %v, want %v", err, unix.EPIPE)
+	}
+}
