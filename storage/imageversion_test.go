@@ -200,3 +200,31 @@ func TestFullDiskDirDoesNotFailACopyInAPool(t *testing.T) {
 	check.Must(t, lowerCount(f.Path(0)))
 	f.wantState(Unclean)
 }
+
+// The mark follows a commit later, so its samples are outdated if the process dies in between. In a pool without
+// extended attributes, such as one on NFSv3, no count says so.
+func TestKilledProcessLeavesABootableCopyInAPoolWithoutAttributes(t *testing.T) {
+	for _, attributes := range []bool{true, false} {
+		l := newLife(t, (*life).protect)
+		withoutCount := func() {
+			if !attributes {
+				check.Must(t, unix.Removexattr(l.Path(0), countAttribute))
+				l.files[0].version.Load().Count = 0
+			}
+		}
+		withoutCount()
+		check.Must(t, l.recordTimes())
+		time.Sleep(20 * time.Millisecond) // The next write gets a later time.
+
+		check.Must(t, l.fill(2, 'b'))
+		l.Expect(2, l.pending)
+		check.Must(t, l.Disks.commit(2)) // This leaves out catchUpMark.
+		withoutCount()
+		check.Must(t, l.crash())
+
+		l.wantState(Consistent)
+		if err := l.reopen(); err != nil {
+			t.Errorf("attributes = %t: got %v and the state %v, want a copy that boots", attributes, err, Inspect(l.dir).State)
+		}
+	}
+}

@@ -155,7 +155,10 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		if err != nil {
 			return err
 		}
-		f.samples = info.versions[f.name].Samples
+		// Inspect has judged the closed image. Without a count, the samples may predate hamgr's own last writes.
+		if s := info.versions[f.name].Samples; !f.lacks(s) {
+			f.samples = s
+		}
 		f.version.Load().Samples, f.held = f.samples, f.samples
 		d.files = append(d.files, f)
 	}

@@ -3,6 +3,7 @@ package diskmirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -67,11 +68,19 @@ func (v *Verifier) run(ctx context.Context, run *verification) {
 			p.Incomplete = err.Error()
 		}
 	})
-	if result.Mismatched > result.Repaired {
+	if isBeyondRepair(err) {
 		v.failReplica(run)
 	}
 	v.log.Info("verification ended", "result", result.String())
 	v.report(run, result.Verification)
+}
+
+var errNotSaved = errors.New("could not save the replica's blocks before the repair")
+
+// isBeyondRepair reports whether the next run would end with the same error. Any other error keeps the replica, because
+// the guest's own disk may be the one that is failing.
+func isBeyondRepair(err error) bool {
+	return errors.Is(err, verify.ErrNotRepaired) || errors.Is(err, errNotSaved)
 }
 
 // compare has QEMU export the guest's disks, and compares one after another.
@@ -156,7 +165,10 @@ func (v *Verifier) ask(
 // saveBlocks has the backup host save the blocks that a repair is about to overwrite.
 func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, blocks []uint64) error {
 	dir, err := v.ask(ctx, run, verifyStepTimeout, apiv1.ChecksumRequest{Disk: disk, Save: &blocks})
-	if err != nil {
+	if _, refused := errors.AsType[*apiv1.Error](err); refused && ctx.Err() == nil {
+		return fmt.Errorf("%s %w: %w", run.policy.Backup, errNotSaved, err)
+	}
+	if err != nil { // Without an answer, the next run may succeed.
 		return fmt.Errorf("save the replica's blocks on %s before the repair: %w", run.policy.Backup, err)
 	}
 	if len(dir) == 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/verify"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -91,8 +92,13 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 func TestReplicaWithUnrepairedDifferencesIsGivenUp(t *testing.T) {
 	for _, c := range []struct {
 		mismatched, repaired int
+		cause                error
 		givenUp              bool
-	}{{0, 0, false}, {64, 64, false}, {65, 64, true}} {
+	}{
+		{0, 0, errVerifyStalled, false}, {65, 64, errNotSaved, true}, {65, 64, verify.ErrNotRepaired, true},
+		// A disk that returns wrong data and then hangs is the one that needs its replica.
+		{1, 0, errVerifyStalled, false}, {1, 0, errVerifyInterrupted, false}, {1, 0, errVerifyStopped, false},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			n, givenUp := &node.Node{Cluster: emptyCluster{}}, false
 			n.Host = func(core.Node) hosts.Host {
@@ -111,7 +117,7 @@ func TestReplicaWithUnrepairedDifferencesIsGivenUp(t *testing.T) {
 			progress.Mismatched, progress.Repaired = c.mismatched, c.repaired
 
 			job, err := v.runs.Start(t.Context(), jobs.Spec{}, progress, func(ctx context.Context, job *verifyJob) error {
-				job.Cancel(errVerifyStalled) // The run goes straight to its end.
+				job.Cancel(c.cause) // The run goes straight to its end.
 				v.run(ctx, &verification{job, p, &Mirror{ctx: ctx, exporting: new(sync.Mutex)}, 0})
 				return nil
 			})
@@ -124,5 +130,20 @@ func TestReplicaWithUnrepairedDifferencesIsGivenUp(t *testing.T) {
 				t.Errorf("got givenUp = %t after %d mismatches and %d repairs, want %t", givenUp, c.mismatched, c.repaired, c.givenUp)
 			}
 		})
+	}
+}
+
+func TestOnlyAnAnswerShowsThatBlocksCannotBeSaved(t *testing.T) {
+	for cause, want := range map[error]bool{&apiv1.Error{Message: "the disk is full"}: true, context.DeadlineExceeded: false} {
+		n := &node.Node{Cluster: emptyCluster{}}
+		n.Host = func(core.Node) hosts.Host {
+			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
+				return nil, cause
+			}}
+		}
+		err := (&Verifier{node: n}).saveBlocks(t.Context(), &verification{}, 0, []uint64{1})
+		if !errors.Is(err, cause) || isBeyondRepair(err) != want {
+			t.Errorf("got %v, want a replica beyond repair = %t", err, want)
+		}
 	}
 }

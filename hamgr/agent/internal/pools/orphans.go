@@ -2,6 +2,7 @@ package pools
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -45,7 +46,7 @@ func Orphans(n *node.Node, pools []core.Pool) (orphans []apiv1.KeptDisks) {
 	return slices.DeleteFunc(orphans, func(k apiv1.KeptDisks) bool {
 		pool := filepath.Dir(filepath.Dir(k.Dir))
 		_, err := storageid.Call(ctx, callName(pool), func() (fs.FileInfo, error) { return os.Stat(k.Dir) })
-		return err != nil
+		return errors.Is(err, fs.ErrNotExist)
 	})
 }
 
