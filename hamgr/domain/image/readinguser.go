@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 
 	"golang.org/x/sys/unix"
@@ -15,7 +16,7 @@ import (
 // readerOfAll returns the user who can read the images. On a share with root_squash, that is not root.
 func readerOfAll(ctx context.Context, h *virt.Host, images []mirror.Image) (asuser.User, error) {
 	qemu, _, err := h.QEMUUser(ctx, &libvirtxml.Domain{Type: "qemu"})
-	if err != nil {
+	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return asuser.Self, err
 	}
 
