@@ -95,7 +95,7 @@ func CheckFilters(ctx context.Context, bridge string) (finding.List, error) {
 		return nil, nil
 	case len(sysctls) < len(dropped): // br_netfilter cannot explain all of the losses.
 		return finding.List{finding.Warn(finding.BridgeFilters,
-			"a bridge filter (nft list ruleset bridge, ebtables -L) drops %s packets that %s forwards",
+			"a bridge filter (nft list ruleset bridge, ebtables-save) drops %s packets that %s forwards",
 			protocols, bridge).Advise("add a rule that accepts them")}, nil
 	}
 	return finding.List{finding.Warn(finding.BridgeFilters, "the firewall drops %s packets that %s forwards "+
