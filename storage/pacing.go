@@ -31,7 +31,7 @@ const (
 	longStall = 10 * time.Second
 
 	// maxInitialWrites limits a grant before the first commit. Those writes are applied as they arrive, so the ones that
-	// have to wait for the device would pile up in the connection.
+	// have to wait for the device would pile up in the connection. Once that has happened, maxPrefetches applies.
 	maxInitialWrites = 512
 
 	// unlimited is a credit that no guest can use up between two grants.
@@ -190,8 +190,11 @@ func (p *pacer) grant(disk int, now time.Time, stalled bool) (g wire.Grant, tigh
 	case p.reads.behind():
 		credit.Guest.Extents, credit.Bulk.Extents = min(credit.Guest.Extents, 0), min(credit.Bulk.Extents, 0)
 	case !p.committed.Load():
-		credit.Guest.Extents = min(credit.Guest.Extents, maxInitialWrites)
-		credit.Bulk.Extents = min(credit.Bulk.Extents, maxInitialWrites/2)
+		most := float64(maxInitialWrites)
+		if p.reads.needed.Load() {
+			most = maxPrefetches
+		}
+		credit.Guest.Extents, credit.Bulk.Extents = min(credit.Guest.Extents, most), min(credit.Bulk.Extents, most/2)
 	}
 
 	after := func(l backlog.Load, part float64) wire.Quota {

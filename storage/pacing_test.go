@@ -86,22 +86,23 @@ func TestCreditEndsWithTheBacklogUnlessTheDeviceStaysStalled(t *testing.T) {
 
 	f.scatter(2, 1000)
 	began := time.Now()
-	wantGrant := func(when string, after time.Duration, least, most uint64) {
+	wantGrant := func(when string, after time.Duration, least, most uint64, interval time.Duration) {
 		t.Helper()
-		if got, _ := f.pacer.step(began.Add(after)); got[0].Guest.Writes < least || got[0].Guest.Writes > most {
-			t.Errorf("%s: got %+v, want %d to %d writes", when, got[0], least, most)
+		got, next := f.pacer.step(began.Add(after))
+		if got[0].Guest.Writes < least || got[0].Guest.Writes > most || next != interval {
+			t.Errorf("%s: got %+v and a step after %v, want %d to %d writes and %v", when, got[0], next, least, most, interval)
 		}
 	}
-	wantGrant("with a full backlog", 0, 1000, 1000)
-	wantGrant("during a slow flush", longStall/4, 1001, 1030)
+	wantGrant("with a full backlog", 0, 1000, 1000, tightInterval)
+	wantGrant("during a slow flush", longStall/4, 1001, 1030, tightInterval)
 	stalled = true
-	wantGrant("during a short stall", longStall/2, 1001, 1030)
-	wantGrant("during a long stall", longStall, unlimited, 2*unlimited)
+	wantGrant("during a short stall", longStall/2, 1001, 1030, tightInterval)
+	wantGrant("during a long stall", longStall, unlimited, 2*unlimited, flushingInterval)
 	stalled = false
-	wantGrant("when the device works again", longStall, 1000, 1030)
+	wantGrant("when the device works again", longStall, 1000, 1030, tightInterval)
 	resume()
 	f.pacer.flushes.Wait()
-	wantGrant("after the flush", longStall, 1200, 1<<40)
+	wantGrant("after the flush", longStall, 1200, 1<<40, 0)
 }
 
 func TestFailedFlushOfTheBacklogFailsTheCopy(t *testing.T) {
@@ -150,6 +151,8 @@ func TestGrantLimitsTheWritesThatWaitForTheDevice(t *testing.T) {
 	}
 
 	wantWrites("before the first commit", maxInitialWrites, maxInitialWrites/2)
+	check.Receive(t, p.reads.await(nil), "the reads of a frame end")
+	wantWrites("after the first read", maxPrefetches, maxPrefetches/2)
 	d.Expect(1, 0)
 	check.Must(t, d.Commit(1))
 	check.Receive(t, p.changed, "the commit is news")

@@ -28,6 +28,7 @@ var pageSize = uint64(os.Getpagesize())
 type prefetcher struct {
 	changed chan<- struct{} // notified when the result of behind changes
 	pending atomic.Int64
+	needed  atomic.Bool     // a write has had to wait for a read
 	last    <-chan struct{} // closed when all reads so far have ended; nil before the first
 }
 
@@ -138,6 +139,7 @@ func (p filePart) isCached(fd int) bool {
 func (p *prefetcher) await(parts []filePart) <-chan struct{} {
 	earlier, done := p.last, make(chan struct{})
 	p.last = done
+	p.needed.Store(true)
 	p.add(len(parts))
 	go func() {
 		defer close(done)

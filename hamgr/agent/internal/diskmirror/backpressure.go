@@ -161,7 +161,7 @@ func (d *delay) continues(disk int) bool {
 	}
 	switch {
 	case q.lifted > 0:
-	case q.widened == 0 && (d.bulk || waited < maxCreditWait) && !q.credit.allow(disk, yields):
+	case (d.bulk || waited < q.creditWait()) && !q.credit.allow(disk, yields):
 		d.begin(&q.load.ForCredit)
 		open := q.batches[len(q.batches)-1]
 		if open.count >= creditWrites || open.count > 0 && time.Since(q.tail.closed) >= creditEpoch {
@@ -185,12 +185,13 @@ func (d *delay) begin(counter *time.Duration) {
 		d.counter = new(time.Duration)
 	}
 	wait.Notify(q.hurry)
+	tick := min(delayTick, q.creditWait())
 	if d.tick != nil {
-		d.tick.Reset(delayTick)
+		d.tick.Reset(tick)
 		return
 	}
 
-	d.began, d.checked, d.tick = time.Now(), time.Now(), time.AfterFunc(delayTick, q.wake)
+	d.began, d.checked, d.tick = time.Now(), time.Now(), time.AfterFunc(tick, q.wake)
 	if !d.bulk {
 		q.waiting++
 		d.limit = time.AfterFunc(maxBlocked, func() { q.abort(errWritesBlocked) })

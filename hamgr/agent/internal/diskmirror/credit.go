@@ -14,6 +14,10 @@ const (
 	// maxCreditWait lets a write pass without credit, so that a late grant can only slow a guest down.
 	maxCreditWait = 500 * time.Millisecond
 
+	// widenedCreditWait replaces it while QEMU may be waiting for the writes. It is not 0, because the guest may also be
+	// running, and could then queue minutes of work within a second.
+	widenedCreditWait = 20 * time.Millisecond
+
 	// A copy that has waited for copyPatience makes copyBurst writes on the guest's terms. Otherwise a guest that never
 	// stops writing would never get its replica.
 	copyPatience, copyBurst = 100 * time.Millisecond, 8
@@ -68,6 +72,14 @@ func (a *accounts) overdrawn() bool {
 		}
 	}
 	return false
+}
+
+// creditWait returns how long a write of the guest waits for credit at most. The caller holds mu.
+func (q *queue) creditWait() time.Duration {
+	if q.widened > 0 {
+		return widenedCreditWait
+	}
+	return maxCreditWait
 }
 
 // grant replaces the grants of all disks.

@@ -55,7 +55,7 @@ func TestWritesWaitForCredit(t *testing.T) {
 		wantWait(t, "the guest in total", (&Mirror{queue: q}).Load().ForCredit, 70*time.Millisecond+maxCreditWait)
 
 		undo := (&Mirror{queue: q}).WaiveCredit()
-		wantWait(t, "a write for which QEMU waits", writePage(t, q, 0), 0)
+		wantWait(t, "a write for which QEMU waits", writePage(t, q, 0), widenedCreditWait)
 		undo()
 		began := time.Now()
 		check.Must(t, q.putNow(wire.DiskWrite{Length: 512}))
@@ -64,7 +64,7 @@ func TestWritesWaitForCredit(t *testing.T) {
 	})
 }
 
-func TestWritesNeedNoCreditDuringASlowCommand(t *testing.T) {
+func TestWritesHardlyWaitDuringASlowCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		to, _ := slowLink(t, 1e9)
 		q := to.queue
@@ -72,7 +72,7 @@ func TestWritesNeedNoCreditDuringASlowCommand(t *testing.T) {
 		monitor := qmp.New(qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
 			if command == "block-export-add" {
 				wantWait(t, "the first write that the command waits for", writePage(t, q, 0), slowCommand)
-				wantWait(t, "the second", writePage(t, q, 0), 0)
+				wantWait(t, "the second", writePage(t, q, 0), widenedCreditWait)
 			}
 			return struct{}{}, nil
 		})).Watched(q.widenIfSlow)

@@ -213,8 +213,8 @@ func (q *queue) open() batch {
 	return q.batches[len(q.batches)-1]
 }
 
-// widen makes space for the writes in flight, for which each transaction in QEMU waits. They need no credit. Unlike
-// LiftLimit, it keeps a limit, because the guest goes on writing.
+// widen makes space for the writes in flight, for which each transaction in QEMU waits. They hardly wait for credit.
+// Unlike LiftLimit, it keeps a limit, because the guest goes on writing.
 func (q *queue) widen() (undo func()) {
 	q.update(func() { q.widened++ })
 	return func() { q.update(func() { q.widened-- }) }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // after returns the totals after so many seconds like s.
@@ -115,4 +117,19 @@ func TestWritePatternPredictsTheLastWriteOfARequest(t *testing.T) {
 			t.Errorf("after %+v: got %d remaining writes", step, p.remaining())
 		}
 	}
+}
+
+func TestLinkIsFullWhileDataWaitsForThePeer(t *testing.T) {
+	ln, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	check.Must(t, err)
+	defer ln.Close()
+	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", ln.Addr().String())
+	check.Must(t, err)
+	defer conn.Close()
+	if full, behind := linkState(conn); full || behind != 0 {
+		t.Errorf("got full = %t and %v for an idle connection", full, behind)
+	}
+
+	go func() { _, _ = conn.Write(make([]byte, 64<<20)) }() // Nobody reads.
+	check.Until(t, "the link is full", func() bool { full, behind := linkState(conn); return full && behind > 0 })
 }
