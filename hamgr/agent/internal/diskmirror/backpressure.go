@@ -161,7 +161,7 @@ func (d *delay) continues(disk int) bool {
 	}
 	switch {
 	case q.lifted > 0:
-	case (d.bulk || waited < q.creditWait()) && !q.credit.allow(disk, yields):
+	case q.lacksCredit(disk, d.bulk, yields, waited):
 		d.begin(&q.load.ForCredit)
 		open := q.batches[len(q.batches)-1]
 		if open.count >= creditWrites || open.count > 0 && time.Since(q.tail.closed) >= creditEpoch {

@@ -14,9 +14,10 @@ const (
 	// maxCreditWait lets a write pass without credit, so that a late grant can only slow a guest down.
 	maxCreditWait = 500 * time.Millisecond
 
-	// widenedCreditWait replaces it while QEMU may be waiting for the writes. It is not 0, because the guest may also be
-	// running, and could then queue minutes of work within a second.
-	widenedCreditWait = 20 * time.Millisecond
+	// While QEMU may be waiting for the writes in flight, a disk can overdraw its grant by a guest's full queue, and
+	// further writes wait for widenedCreditWait. There is a limit, because the guest may also be running.
+	overdraftWrites, overdraftBytes = 256, 64 << 20
+	widenedCreditWait               = 20 * time.Millisecond
 
 	// A copy that has waited for copyPatience makes copyBurst writes on the guest's terms. Otherwise a guest that never
 	// stops writing would never get its replica.
@@ -72,6 +73,14 @@ func (a *accounts) overdrawn() bool {
 		}
 	}
 	return false
+}
+
+// lacksCredit reports whether a write that has waited for some time must wait longer. The caller holds mu.
+func (q *queue) lacksCredit(disk int, bulk, yields bool, waited time.Duration) bool {
+	of := q.credit.of(disk)
+	overdraft := wire.Quota{Writes: of.grant.Guest.Writes + overdraftWrites, Bytes: of.grant.Guest.Bytes + overdraftBytes}
+	passes := !bulk && (waited >= q.creditWait() || q.widened > 0 && of.admitted.Below(overdraft))
+	return !passes && !q.credit.allow(disk, yields)
 }
 
 // creditWait returns how long a write of the guest waits for credit at most. The caller holds mu.

@@ -55,7 +55,7 @@ func TestWritesWaitForCredit(t *testing.T) {
 		wantWait(t, "the guest in total", (&Mirror{queue: q}).Load().ForCredit, 70*time.Millisecond+maxCreditWait)
 
 		undo := (&Mirror{queue: q}).WaiveCredit()
-		wantWait(t, "a write for which QEMU waits", writePage(t, q, 0), widenedCreditWait)
+		wantWait(t, "a write for which QEMU waits", writePage(t, q, 0), 0)
 		undo()
 		began := time.Now()
 		check.Must(t, q.putNow(wire.DiskWrite{Length: 512}))
@@ -72,7 +72,11 @@ func TestWritesHardlyWaitDuringASlowCommand(t *testing.T) {
 		monitor := qmp.New(qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
 			if command == "block-export-add" {
 				wantWait(t, "the first write that the command waits for", writePage(t, q, 0), slowCommand)
-				wantWait(t, "the second", writePage(t, q, 0), widenedCreditWait)
+				for range overdraftWrites - 2 { // One write has passed before the command.
+					wantWait(t, "the rest of the guest's queue", writePage(t, q, 0), 0)
+				}
+				<-time.After(time.Second) // The link becomes idle.
+				wantWait(t, "a write beyond that", writePage(t, q, 0), widenedCreditWait)
 			}
 			return struct{}{}, nil
 		})).Watched(q.widenIfSlow)

@@ -90,7 +90,7 @@ func (m *Mirror) lift(by int) {
 	}
 }
 
-// WaiveCredit lets writes pass after a short wait for credit, until undo is called. The queue keeps a limit.
+// WaiveCredit lets the writes in flight pass without credit, until undo is called. The queue keeps a limit.
 func (m *Mirror) WaiveCredit() (undo func()) { return m.queue.widen() }
 
 // Shipped records that a checkpoint has been sent, so that the time for its memory is not blamed on the disks.
