@@ -155,7 +155,7 @@ func (d *Disks) open(info Info, resume *Resume) error {
 		if err != nil {
 			return err
 		}
-		// Inspect has judged the closed image. Without a count, the samples may predate hamgr's own last writes.
+		// Inspect has judged the closed image. The samples may predate the last commit, or a guest that ran from it.
 		if s := info.versions[f.name].Samples; !f.lacks(s) {
 			f.samples = s
 		}

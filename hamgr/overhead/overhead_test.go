@@ -105,5 +105,5 @@ func ExampleRows() {
 	// dirty rate: it changes 40 MiB of memory per second
 	// link: 100.0 MiB/s (839 Mbit/s) to h2, with a round trip of 0.2 ms
 	// overhead: it needs 40% of the link before compression; the added latency is about 11 ms for the link plus the checkpoint pause, which hamgr status shows once the guest is protected
-	// initial sync: 20480 MiB of disks take about 3m25s, or longer on slow storage; then one pass over its memory takes up to 1m22s
+	// initial sync: 20480 MiB of disks take about 3m25s, or longer on slow storage or block devices; then one pass over its memory takes up to 1m22s
 }

@@ -71,7 +71,7 @@ func syncRow(load apiv1.Load, e *apiv1.Estimate) apiv1.CheckResult {
 	row := apiv1.CheckResult{Name: "initial sync", OK: true}
 	row.Detail = fmt.Sprintf("one pass over its memory takes up to %v", time.Duration(e.SyncSeconds)*time.Second)
 	if e.DiskSyncSeconds > 0 {
-		row.Detail = fmt.Sprintf("%d MiB of disks take about %v, or longer on slow storage; then %s",
+		row.Detail = fmt.Sprintf("%d MiB of disks take about %v, or longer on slow storage or block devices; then %s",
 			load.DiskBytes/mib, time.Duration(e.DiskSyncSeconds)*time.Second, row.Detail)
 	}
 	if e.SyncThrottled {

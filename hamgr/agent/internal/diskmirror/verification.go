@@ -165,7 +165,7 @@ func (v *Verifier) ask(
 // saveBlocks has the backup host save the blocks that a repair is about to overwrite.
 func (v *Verifier) saveBlocks(ctx context.Context, run *verification, disk int, blocks []uint64) error {
 	dir, err := v.ask(ctx, run, verifyStepTimeout, apiv1.ChecksumRequest{Disk: disk, Save: &blocks})
-	if _, refused := errors.AsType[*apiv1.Error](err); refused && ctx.Err() == nil {
+	if e, ok := errors.AsType[*apiv1.Error](err); ok && !e.NoResponse && ctx.Err() == nil {
 		return fmt.Errorf("%s %w: %w", run.policy.Backup, errNotSaved, err)
 	}
 	if err != nil { // Without an answer, the next run may succeed.

@@ -134,7 +134,10 @@ func TestReplicaWithUnrepairedDifferencesIsGivenUp(t *testing.T) {
 }
 
 func TestOnlyAnAnswerShowsThatBlocksCannotBeSaved(t *testing.T) {
-	for cause, want := range map[error]bool{&apiv1.Error{Message: "the disk is full"}: true, context.DeadlineExceeded: false} {
+	for cause, want := range map[error]bool{
+		&apiv1.Error{Message: "the disk is full"}: true, context.DeadlineExceeded: false,
+		&apiv1.Error{Message: "the connection was reset", NoResponse: true}: false,
+	} {
 		n := &node.Node{Cluster: emptyCluster{}}
 		n.Host = func(core.Node) hosts.Host {
 			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
