@@ -216,6 +216,7 @@ func (d *Disks) add(epoch uint64, payload []byte, prefetched <-chan struct{}) er
 
 // applyAtOnce applies writes of the initial copy or of a resync, which need not wait for a commit.
 func (d *Disks) applyAtOnce(payload []byte) error {
+	d.allocateAround(payload)
 	// The free space is enough to tell whether a write to the overlays fits.
 	if err := d.reserve(d.files, payload, 0, d.staging != nil, d.staging == nil); err != nil {
 		return err

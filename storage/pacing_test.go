@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -226,9 +229,41 @@ func TestReadAheadForAMergeEndsAtItsLimit(t *testing.T) {
 	pace(t, f.Disks)
 	check.Must(t, volume.Evict(f.Path(0)))
 	f.readAhead(f.files[0], 0, mib)
-	for at, want := range map[int64]bool{mib / 2: true, 31 * mib: false} {
-		if cached := !(filePart{f.files[0], at, 4096}).start(); cached != want {
-			t.Errorf("got cached = %t at %d, want %t", cached, at, want)
+
+	image, err := unix.Mmap(int(f.files[0].Fd()), 0, 32*mib, unix.PROT_READ, unix.MAP_SHARED)
+	check.Must(t, err)
+	defer func() { check.Must(t, unix.Munmap(image)) }()
+	cached := make([]byte, 32*mib/pageSize)
+	//nolint:gosec // mincore has no wrapper, and is the only check that reads nothing.
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&image[0])), 32*mib, uintptr(unsafe.Pointer(&cached[0])))
+	if first, last := cached[0]&1, cached[len(cached)-1]&1; errno != 0 || first != 1 || last != 0 {
+		t.Errorf("got %d for the first page, %d for the last, and %v; want only the first cached", first, last, errno)
+	}
+}
+
+func TestSmallWritesDoNotFragmentAFirstCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		allocated uint64
+		write     wire.DiskWrite
+		want      int64
+	}{
+		"a page":               {4 * mib, data(0, mib+8192, 'a', 4096), mib},
+		"a page at the end":    {4 * mib, data(0, 4*mib, 'a', 4096), Block},
+		"a block of the copy":  {4 * mib, data(0, mib, 'a', Block), Block},
+		"a page of a thin one": {mib, data(0, mib+8192, 'a', 4096), 4096},
+		"a hole":               {4 * mib, wire.DiskWrite{Offset: mib, Length: 4096}, 0},
+	} {
+		d, err := CreateDisks(t.TempDir(), "s1", []wire.Disk{{Target: "vda", Size: 4*mib + Block, Allocated: c.allocated}})
+		check.Must(t, err)
+		t.Cleanup(func() { d.Close() })
+		if v, _ := d.files[0].capacity(); v.copiesOnWrite() {
+			t.Skip("this file system moves each block that is overwritten")
+		}
+		check.Must(t, d.Add(1, payload(t, c.write)))
+		var info unix.Stat_t
+		check.Must(t, unix.Stat(d.Path(0), &info))
+		if got := info.Blocks * 512; got < c.want || got > c.want+8192 { // Attributes may take a block.
+			t.Errorf("%s: got %d bytes allocated, want %d", name, got, c.want)
 		}
 	}
 }

@@ -76,3 +76,27 @@ func (d *Disks) reserveBeside(
 
 // plenty is more than all replicas of a host write between two checks of the free space, in bytes.
 const plenty = 4 << 30
+
+// surroundings is the size of the aligned ranges that allocateAround keeps contiguous.
+const surroundings = 1 << 20
+
+// allocateAround prepares for the small writes that a guest makes during a first copy. Each would otherwise get its own
+// extent, and leave a replica on which a hard disk has to seek for every few pages. The copy will fill most of that
+// space, because thin disks are left out. Errors are left to the writes. The caller holds d.mu.
+func (d *Disks) allocateAround(payload []byte) {
+	if d.staging != nil {
+		return
+	}
+	_ = wire.ParseDisk(payload, func(w wire.DiskWrite) error {
+		disk, f := d.disks[w.Disk], d.files[w.Disk]
+		if w.Data == nil || w.Length >= Block || f.overlay != nil || disk.Allocated < disk.Size/2 {
+			return nil
+		}
+		v, err := f.capacity()
+		if err != nil || v.copiesOnWrite() || d.space.Load().available(v) < int64(disk.Size) {
+			return err
+		}
+		from := w.Offset / surroundings * surroundings
+		return f.reserve(wire.DiskWrite{Offset: from, Length: min(surroundings, disk.Size-from), Data: w.Data}, false)
+	})
+}
