@@ -94,6 +94,9 @@ func (l reprotectLab) move(ctx context.Context, m plannedMove) ([]cost, error) {
 		return nil, err
 	}
 
+	if _, err := l.AwaitProtected(ctx, "h3", 10*time.Minute); err != nil { // A syncing guest cannot move.
+		return nil, err
+	}
 	began := time.Now()
 	if text, err := l.Tell(ctx, "h3", "move", "g1"); err != nil {
 		return nil, fmt.Errorf("%w: %s", err, text)
