@@ -175,6 +175,26 @@ func TestVersionThatDoesNotFitIsWithdrawn(t *testing.T) {
 	}
 }
 
+func TestVersionIsRecordedOnlyWhenItChanges(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	file, err := openDiskFile(l.Path(0), l.layout[0])
+	check.Must(t, err)
+	defer file.Close()
+	mark, err := os.Create(volume.ForTest(t, volume.MinSize).Dir() + "/" + replicaMark)
+	check.Must(t, err)
+	defer mark.Close()
+	check.Must(t, file.recordVersion(mark))
+
+	const immutable = 0x10
+	flags, err := unix.IoctlGetInt(int(mark.Fd()), unix.FS_IOC_GETFLAGS)
+	check.Must(t, errors.Join(err, unix.IoctlSetPointerInt(int(mark.Fd()), unix.FS_IOC_SETFLAGS, flags|immutable)))
+	check.Must(t, file.recordVersion(mark))
+	file.version.Load().Count++
+	if err := file.recordVersion(mark); !errors.Is(err, unix.EPERM) {
+		t.Errorf("got %v, want an error for an outdated version that stays", err)
+	}
+}
+
 // A full XFS can overwrite the mark, but can neither set nor remove its attributes.
 func TestFullDiskDirDoesNotFailACopyInAPool(t *testing.T) {
 	xfs, layout := volume.XFSDir(t), []wire.Disk{{Target: "vda", Size: 2 * Block}}

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -229,15 +228,10 @@ func TestReadAheadForAMergeEndsAtItsLimit(t *testing.T) {
 	pace(t, f.Disks)
 	check.Must(t, volume.Evict(f.Path(0)))
 	f.readAhead(f.files[0], 0, mib)
-
-	image, err := unix.Mmap(int(f.files[0].Fd()), 0, 32*mib, unix.PROT_READ, unix.MAP_SHARED)
-	check.Must(t, err)
-	defer func() { check.Must(t, unix.Munmap(image)) }()
-	cached := make([]byte, 32*mib/pageSize)
-	//nolint:gosec // mincore has no wrapper, and is the only check that reads nothing.
-	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&image[0])), 32*mib, uintptr(unsafe.Pointer(&cached[0])))
-	if first, last := cached[0]&1, cached[len(cached)-1]&1; errno != 0 || first != 1 || last != 0 {
-		t.Errorf("got %d for the first page, %d for the last, and %v; want only the first cached", first, last, errno)
+	for at, want := range map[int64]bool{0: true, 32*mib - 1: false} {
+		if cached, err := volume.IsCached(f.Path(0), at); cached != want || err != nil {
+			t.Errorf("got cached = %t and %v at %d, want %t", cached, err, at, want)
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // shuffler delays requests at random, so that they end in another order.
@@ -242,4 +243,21 @@ func TestScanRestsOnlyWhenItsWritesAreDone(t *testing.T) {
 			t.Errorf("got %v after %d blocks, want an end after the first read", err, emitted)
 		}
 	})
+}
+
+// A backup must not displace the guests' data from the page cache.
+func TestClustersLeaveThePageCacheOnceTheyAreRead(t *testing.T) {
+	f, err := os.Create(volume.ForTest(t, volume.MinSize).Dir() + "/vda.qcow2")
+	check.Must(t, err)
+	defer f.Close()
+	_, err = f.Write(make([]byte, blockSize))
+	check.Must(t, errors.Join(err, f.Sync()))
+
+	for _, length := range []int{512, blockSize} {
+		_, err = uncached{f}.ReadAt(make([]byte, length), 0)
+		check.Must(t, err)
+		if cached, err := volume.IsCached(f.Name(), 0); cached != (length < blockSize) || err != nil {
+			t.Errorf("got cached = %t and %v after a read of %d bytes", cached, err, length)
+		}
+	}
 }

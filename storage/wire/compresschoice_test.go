@@ -94,3 +94,12 @@ func TestOnlyCheckpointsIgnoreTheChoice(t *testing.T) {
 		}
 	}
 }
+
+func TestCompressorThatIsMostlyIdleIsNeverQuestioned(t *testing.T) {
+	c := compressionChoice{bytes: 1e9, busy: time.Second}
+	for window := range 4 * maxHold {
+		if c.endWindow(1e6); c.plain || c.trial {
+			t.Fatalf("got a trial without compression in window %d", window)
+		}
+	}
+}

@@ -137,6 +137,13 @@ func TestTrialChecksWhereTheFirmwareStateGoes(t *testing.T) {
 	}
 }
 
+func TestGuestWithoutFirmwareStateNeedsNoPlaceForIt(t *testing.T) {
+	pooledImage(t)
+	def, err := guestxml.Parse(unprivilegedXML(""))
+	must(t, errors.Join(err, os.Chmod(".", 0o700)))
+	must(t, checkFirmwarePaths(t.Context(), testHost(t), def))
+}
+
 func TestActivateGivesTheImagesBackToQEMU(t *testing.T) {
 	disk := pooledImage(t)
 	conn, theirs, err := qmp.SocketPair()
