@@ -67,21 +67,16 @@ func (f *diskFile) lacks(sets ...samples) bool {
 // the device without holding d.mu.
 func (d *Disks) compareSamples() {
 	d.mu.Lock()
-	files := d.allFiles()
-	d.mu.Unlock()
-
-	for _, f := range files {
-		d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, f := range d.allFiles() {
 		held, last := f.held, f.samples
 		d.mu.Unlock()
 		suspect := f.lacks(held, last)
-
 		d.mu.Lock()
 		if suspect && !d.handedOver && f.lacks(f.held, f.samples) { // A commit may have explained it meanwhile.
 			f.rolledBack.Store(true)
 		}
 		f.held = f.samples
-		d.mu.Unlock()
 	}
 }
 
