@@ -3,10 +3,12 @@ package storage
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -259,5 +261,239 @@ func TestSmallWritesDoNotFragmentAFirstCopy(t *testing.T) {
 		if got := info.Blocks * 512; got < c.want || got > c.want+8192 { // Attributes may take a block.
 			t.Errorf("%s: got %d bytes allocated, want %d", name, got, c.want)
 		}
+	}
+}
+
+// manualPacer paces a replica until the test ends, but leaves the steps to the test.
+func manualPacer(t *testing.T, d *Disks, stalled func(string) bool) *pacer {
+	run := d.Pace(stalled)
+	t.Cleanup(func() { run(t.Context(), func([]wire.Grant) error { return nil }) }) // The context has ended by then.
+	return d.pacer
+}
+
+// takeNews reports whether the pacer has been asked for a step since the last call.
+func (p *pacer) takeNews() bool {
+	select {
+	case <-p.changed:
+		return true
+	default:
+		return false
+	}
+}
+
+func TestAccountsOnOneFileSystemShareItsDevice(t *testing.T) {
+	var on FileSystem
+	table, now := deviceTable{known: map[FileSystem]*sharedDevice{}}, time.Now()
+	busy, closeBusy := table.open(on)
+	other, closeOther := table.open(on)
+	busy.Write(now, 0, 32*mib)
+	shared := other.Credit(now).Guest.Extents
+	closeBusy()
+	if alone := other.Credit(now).Guest.Extents; shared != 100 || alone != 200 || len(table.known) != 1 {
+		t.Errorf("got credits of %v and %v on %d devices, want 100 and 200 on one", shared, alone, len(table.known))
+	}
+	if closeOther(); len(table.known) > 0 {
+		t.Error("the device has outlasted its accounts")
+	}
+}
+
+func TestPacerSendsOnlyNewGrantsAndFlushesAnIdleDisk(t *testing.T) {
+	d, err := CreateDisks(t.TempDir(), "s1", []wire.Disk{rawDisk})
+	check.Must(t, err)
+	defer d.Close()
+	synctest.Test(t, func(t *testing.T) {
+		var grants atomic.Int32
+		run, p := d.Pace(nil), d.pacer
+		go run(t.Context(), func([]wire.Grant) error { grants.Add(1); return nil })
+		want := func(when string, count int32, idle bool) {
+			t.Helper()
+			synctest.Wait()
+			if got := p.accounts[0].Idle(); grants.Load() != count || got != idle {
+				t.Errorf("%s: got %d grants and idle = %t, want %d and %t", when, grants.Load(), got, count, idle)
+			}
+		}
+
+		want("at the start", 1, true)
+		p.recordLocal(0, 0, mib)
+		want("after a write", 2, false)
+		time.Sleep(10 * dirtyInterval)
+		want("while nothing changes", 2, false)
+		time.Sleep(time.Minute)
+		want("after the flush", 3, true)
+	})
+}
+
+func TestPacerOutlastsItsFlushes(t *testing.T) {
+	d := makeDisks(t, t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		run, began := d.Pace(nil), time.Now()
+		d.pacer.flushes.Go(func() { time.Sleep(time.Second) })
+		run(t.Context(), func([]wire.Grant) error { return errors.New("the connection has ended") })
+		if took := time.Since(began); took != time.Second {
+			t.Errorf("got the end after %v, want it after the flush", took)
+		}
+	})
+}
+
+func TestMostUrgentDiskSetsTheNextStep(t *testing.T) {
+	for tight := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			p, now := manualPacer(t, makeDisks(t, t.TempDir()), nil), time.Now()
+			p.accounts[1-tight].Write(now, 0, 4096)
+			if _, next := p.step(now); next != dirtyInterval {
+				t.Errorf("got a step after %v for a dirty disk, want %v", next, dirtyInterval)
+			}
+			p.accounts[tight].Write(now, 0, 64*mib)
+			p.accounts[tight].BeginFlush(now)
+			if _, next := p.step(now); next != tightInterval {
+				t.Errorf("got a step after %v while disk %d has no credit, want %v", next, tight, tightInterval)
+			}
+			if p.flush(tight); !p.takeNews() {
+				t.Error("the end of a flush is no news")
+			}
+		})
+	}
+}
+
+func TestShortStallKeepsTheSpeedOfTheDevice(t *testing.T) {
+	for stalled, want := range map[bool]uint64{true: 10_000, false: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			asked := 0
+			p := manualPacer(t, makeDisks(t, t.TempDir()), func(string) bool { asked++; return stalled })
+			p.noteCommit()
+			account := p.accounts[0]
+			beginFlush := func() {
+				for i := range uint64(10_000) {
+					account.Write(time.Now(), i*8192, 4096)
+				}
+				account.BeginFlush(time.Now())
+			}
+			beginFlush()
+			time.Sleep(time.Second)
+			account.EndFlush(time.Now())
+
+			beginFlush()
+			if p.step(time.Now().Add(stallCheck - 1)); asked > 0 {
+				t.Error("the device was asked about a flush that has just begun")
+			}
+			time.Sleep(longStall / 2)
+			if got, _ := p.step(time.Now()); got[0].Guest.Writes != want {
+				t.Errorf("stalled = %t: got %+v, want %d writes", stalled, got[0], want)
+			}
+			account.EndFlush(time.Now())
+		})
+	}
+}
+
+func TestFirstWriteAndAnEighthOfTheCreditAreNews(t *testing.T) {
+	for name, c := range map[string]struct {
+		write  wire.DiskWrite
+		credit float64
+	}{
+		"the same page": {data(0, 0, 'b', 4096), 199},
+		"holes":         {wire.DiskWrite{Length: 16 * mib}, 175},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := manualPacer(t, makeDisks(t, t.TempDir()), nil)
+			p.step(time.Now()) // It grants 200 writes.
+			for i, step := range []struct {
+				writes int
+				news   bool
+			}{{2, true}, {22, false}, {1, true}} {
+				p.record(payload(t, slices.Repeat([]wire.DiskWrite{c.write}, step.writes)...))
+				if got := p.takeNews(); got != step.news {
+					t.Errorf("step %d: got news = %t, want %t", i, got, step.news)
+				}
+			}
+			if got := p.accounts[0].Credit(time.Now()).Guest.Extents; got != c.credit {
+				t.Errorf("got a credit of %v writes, want %v", got, c.credit)
+			}
+		})
+	}
+}
+
+func TestOnlyTheFirstCommitIsNews(t *testing.T) {
+	p := manualPacer(t, makeDisks(t, t.TempDir()), nil)
+	for i, want := range []bool{true, false} {
+		if p.noteCommit(); p.takeNews() != want {
+			t.Errorf("commit %d: got news = %t, want %t", i, !want, want)
+		}
+	}
+}
+
+func TestWhichFailedFlushesOfTheBacklogFailTheCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		resync, overlay, ended, kept, closed bool
+		want                                 bool
+	}{
+		"a replica":                       {want: true},
+		"a frozen replica":                {ended: true},
+		"a replica that is promoted":      {kept: true},
+		"the old copy below a resync":     {resync: true},
+		"the overlay of a resync":         {resync: true, overlay: true, want: true},
+		"the overlay of an ended resync":  {resync: true, overlay: true, ended: true},
+		"an overlay that has been closed": {resync: true, overlay: true, closed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFaulty(t, rawDisk, mib)
+			if c.resync {
+				f.resync(0)
+			}
+			file := f.files[0]
+			if c.overlay {
+				file = f.staging.files[0]
+			}
+			pipe, other, err := os.Pipe() // A pipe cannot be flushed.
+			check.Must(t, err)
+			defer pipe.Close()
+			if other.Close(); c.closed {
+				pipe.Close()
+			}
+
+			poll := file.poll
+			file.poll, f.ended, f.kept = pipe, c.ended, c.kept
+			f.flushBacklog(0)
+			file.poll = poll
+			if got := f.broken != nil; got != c.want {
+				t.Errorf("got failed = %t (%v), want %t", got, f.broken, c.want)
+			}
+		})
+	}
+}
+
+func TestBacklogIncludesTheTablesOnlyWhileAFailoverNeedsThem(t *testing.T) {
+	d, err := CreateDisks(t.TempDir(), "s1", []wire.Disk{overlayDisk})
+	check.Must(t, err)
+	defer d.Close()
+	file := d.files[0]
+	write := func(epoch uint64) {
+		check.Must(t, d.Add(epoch, payload(t, data(0, epoch*mib, 'b', 4096))))
+		d.Expect(epoch, 1)
+	}
+	wantStored := func(when string, want bool) {
+		t.Helper()
+		if table, err := file.takeDirtyTable(0); err != nil || (table == nil) != want {
+			t.Errorf("%s: got stored = %t and %v, want %t", when, table == nil, err, want)
+		}
+	}
+
+	write(1)
+	d.flushBacklog(0)
+	wantStored("before the first commit", false)
+	check.Must(t, d.Commit(1))
+	write(2)
+	check.Must(t, d.Commit(2))
+	d.flushBacklog(0)
+	wantStored("after a commit", true)
+	write(3)
+	check.Must(t, errors.Join(d.Commit(3), d.Freeze(9), d.syncTable(file)))
+	wantStored("after the end", false)
+}
+
+func TestFailedFlushOfATableFailsTheCopy(t *testing.T) {
+	f := newFaulty(t, overlayDisk, mib)
+	check.Must(t, f.files[0].table.file.Close())
+	if err := f.syncTable(f.files[0]); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want a failed copy", err)
 	}
 }

@@ -44,3 +44,11 @@ func TestCloneCopies(t *testing.T) {
 		t.Errorf("got %q, want a copy of %q", got, data)
 	}
 }
+
+func TestBufferAboveTheLargestClassIsNotKept(t *testing.T) {
+	large := Get(2 << largest)
+	Put(large)
+	if next := Get(len(large)); &next[0] == &large[0] {
+		t.Error("got the same buffer again")
+	}
+}

@@ -94,3 +94,14 @@ func FuzzParseGrants(f *testing.F) {
 		}
 	})
 }
+
+func TestQuotaLimitsWritesAndTheirData(t *testing.T) {
+	var used Quota
+	used.Add(DiskWrite{Length: 512, Data: make([]byte, 512)})
+	used.Add(DiskWrite{Length: 4096})
+	for limit, want := range map[Quota]bool{{3, 513}: true, {2, 513}: false, {3, 512}: false} {
+		if got := used.Below(limit); got != want {
+			t.Errorf("got %+v below %+v = %t, want %t", used, limit, got, want)
+		}
+	}
+}

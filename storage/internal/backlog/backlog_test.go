@@ -344,3 +344,126 @@ func TestPageSetCountsWhatAFlushWrites(t *testing.T) {
 		}
 	}
 }
+
+var fast = Load{Extents: 10_000, Bytes: 1 << 30}
+
+// scatter writes to so many pages, none of which are adjacent.
+func scatter(a *Account, now time.Time, pages uint64) {
+	for i := range pages {
+		a.Write(now, i*2*pageSize, pageSize)
+	}
+}
+
+func beginFlush(t *testing.T, a *Account, now time.Time) {
+	t.Helper()
+	if !a.BeginFlush(now) {
+		t.Fatal("no flush is due")
+	}
+}
+
+func TestWhenAFlushIsDue(t *testing.T) {
+	for _, c := range []struct {
+		pages uint64
+		age   time.Duration
+		want  bool
+	}{
+		{0, idleAge, false}, {1, idleAge - 1, false}, {1, idleAge, true},
+		{49, busyAge, false}, {50, busyAge - 1, false}, {50, busyAge, true},
+		{6000, 0, false}, {7000, 0, true},
+	} {
+		a, now := (&Device{proven: fast}).Open(), time.Unix(1, 0)
+		scatter(a, now, c.pages)
+		if got := a.BeginFlush(now.Add(c.age)); got != c.want {
+			t.Errorf("got due = %t for %d pages after %v, want %t", got, c.pages, c.age, c.want)
+		}
+	}
+}
+
+func TestOnlyAnOverdueFlushLowersTheSpeed(t *testing.T) {
+	for took, want := range map[time.Duration]float64{Limit: 10_000, 2 * Limit: 1250} {
+		d, now := &Device{proven: fast}, time.Unix(1, 0)
+		a := d.Open()
+		scatter(a, now, 5000)
+		beginFlush(t, a, now.Add(busyAge))
+		if a.EndFlush(now.Add(busyAge + took)); d.proven.Extents != want {
+			t.Errorf("got a speed of %v after a flush of %v, want %v", d.proven.Extents, took, want)
+		}
+	}
+}
+
+func TestConcurrentFlushesProveTheirTotalSpeed(t *testing.T) {
+	var d Device
+	accounts, now := []*Account{d.Open(), d.Open()}, time.Unix(1, 0)
+	for _, a := range accounts {
+		scatter(a, now, 1000)
+		beginFlush(t, a, now)
+	}
+	accounts[1].EndFlush(now.Add(time.Second))
+	accounts[0].EndFlush(now.Add(time.Second)) // All of the writes were made since its first one.
+	if d.proven.Extents != 2000 {
+		t.Errorf("got a speed of %v, want 2000", d.proven.Extents)
+	}
+}
+
+func TestHolesProveNoSpeed(t *testing.T) {
+	var d Device
+	a, now := d.Open(), time.Unix(1, 0)
+	for i := range 1000 {
+		if first := a.Punch(now); first != (i == 0) {
+			t.Fatalf("got first = %t for hole %d", first, i)
+		}
+	}
+	beginFlush(t, a, now)
+	if a.EndFlush(now.Add(time.Second)); d.proven != slowest || d.accepted != d.durable {
+		t.Errorf("got a speed of %v, and %v durable of %v", d.proven, d.durable, d.accepted)
+	}
+}
+
+func TestAccountKeepsItsShareAfterAFlush(t *testing.T) {
+	var d Device
+	a, other, now := d.Open(), d.Open(), time.Unix(1, 0)
+	wantOther := func(when string, want float64) {
+		t.Helper()
+		if got := other.Credit(now).Guest.Extents; got != want || a.Idle() {
+			t.Errorf("%s: got a credit of %v and idle = %t, want %v and false", when, got, a.Idle(), want)
+		}
+	}
+	scatter(a, now, 25)
+	wantOther("beside a light writer", 175)
+	scatter(a, now, 150)
+	wantOther("beside a heavy one", 100)
+
+	beginFlush(t, a, now)
+	scatter(a, now, 1)
+	now = now.Add(Limit)
+	a.EndFlush(now)
+	wantOther("after its flush", 100)
+}
+
+func TestSlowCreditStartsAtZeroEachTime(t *testing.T) {
+	var d Device
+	a, now := d.Open(), time.Unix(1, 0)
+	for _, length := range []uint64{64 << 20, 4 << 30} {
+		if got := a.Credit(now).Guest; got.Extents <= 0 {
+			t.Errorf("got a credit of %v without a backlog", got)
+		}
+		a.Write(now, 0, length)
+		now = now.Add(time.Second)
+		if got := a.Credit(now).Guest; got != (Load{}) {
+			t.Errorf("got a credit of %v after a write of %d MiB, want neither savings nor a debt", got, length>>20)
+		}
+		a.Write(now, 1<<40, 1<<30)
+		beginFlush(t, a, now)
+		a.EndFlush(now)
+	}
+}
+
+func TestClosedAccountHasNothingToFlush(t *testing.T) {
+	a, now := new(Device).Open(), time.Unix(1, 0)
+	scatter(a, now, 1000)
+	a.Close()
+	a.Excuse(now)
+	if !a.Idle() || a.BeginFlush(now) {
+		t.Error("the writes have outlasted their account")
+	}
+}

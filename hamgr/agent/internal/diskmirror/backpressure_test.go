@@ -244,3 +244,92 @@ func TestEpochsTakeMorePartialWritesWhileTheirCommitsAreFast(t *testing.T) {
 		}
 	})
 }
+
+func TestHoleIsNoPartialWrite(t *testing.T) {
+	if isPartial(wire.DiskWrite{Offset: 512, Length: 512}) {
+		t.Error("got a partial write for a misaligned hole")
+	}
+}
+
+func TestFewPartialWritesEarnNoTrust(t *testing.T) {
+	for writes, want := range map[int]int{3: 0, 4: 1} {
+		s := diskEpochs
+		if s.adjustPartial(writes, time.Millisecond); s.trust != want {
+			t.Errorf("got a trust of %d after %d writes, want %d", s.trust, writes, want)
+		}
+	}
+}
+
+func TestOnlyAFullAndFastEpochEnlargesTheNext(t *testing.T) {
+	for _, c := range []struct {
+		bytes int
+		took  time.Duration
+		want  int
+	}{
+		{16 << 20, 100 * time.Millisecond, 20 << 20},
+		{15 << 20, 100 * time.Millisecond, 16 << 20},
+		{16 << 20, 500 * time.Millisecond, 16 << 20},
+	} {
+		s := checkpointEpochs
+		if s.adjust(c.bytes, c.took); s.bytes != c.want {
+			t.Errorf("got epochs of %d MiB after %d MiB in %v, want %d", s.bytes>>20, c.bytes>>20, c.took, c.want>>20)
+		}
+	}
+}
+
+func TestCopyLeavesHalfOfTheQueueToTheGuest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue(t.Context(), func(error) {})
+		q.queued = initialQueued / 2
+		grantWrites(q, 0, 0)
+		wantWait(t, "the guest without credit", writePage(t, q, 0), maxCreditWait)
+		grantWrites(q, 100, 100)
+		wantWait(t, "the guest", writePage(t, q, 0), 0)
+		wantWait(t, "the copy", copyPage(t, q), copyPatience)
+	})
+}
+
+func TestWaitingWriteHurriesTheSenderButEndsNoEmptyEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue(t.Context(), func(error) {})
+		grantWrites(q, 0, 0)
+		if writePage(t, q, 0); len(q.hurry) != 1 || len(q.full) != 0 {
+			t.Errorf("got %d signals to send and %d to commit, want 1 and 0", len(q.hurry), len(q.full))
+		}
+	})
+}
+
+func TestEndOfADelayStopsItsTimers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := delay{q: newQueue(t.Context(), func(error) {})}
+		d.begin(new(time.Duration))
+		if d.end(); d.tick.Stop() || d.limit.Stop() {
+			t.Error("a timer is still running")
+		}
+	})
+}
+
+func TestWhenAWriteWaitsForOthers(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*queue)
+		want   time.Duration
+	}{
+		"after an old signal": {func(q *queue) { wait.Notify(q.hurry) }, gatherTime},
+		"before a small write": {func(q *queue) {
+			time.AfterFunc(gatherTime/2, func() { _ = q.put(wire.DiskWrite{Length: 512}) })
+		}, gatherTime},
+		"in a closed epoch":      {func(q *queue) { _, _ = q.endEpoch() }, 0},
+		"during a checkpoint":    {func(q *queue) { q.lifted++ }, 0},
+		"while another waits":    {func(q *queue) { q.waiting++ }, 0},
+		"with enough data ready": {func(q *queue) { q.queued = gatherBytes }, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			q, began := newQueue(t.Context(), func(error) {}), time.Now()
+			writePage(t, q, 0)
+			c.change(q)
+			_, _, err := q.take()
+			check.Must(t, err)
+			wantWait(t, "a write "+name, time.Since(began), c.want)
+		})
+	}
+}

@@ -203,3 +203,36 @@ func TestGuestRequestsAreThoseOfAllDisks(t *testing.T) {
 		t.Errorf("got %d requests, want 22", got)
 	}
 }
+
+func TestClosedEpochsOverdrawByWritesOrBytes(t *testing.T) {
+	q := newQueue(t.Context(), func(error) {})
+	writePage(t, q, 0)
+	_, err := q.endEpoch()
+	check.Must(t, err)
+	writePage(t, q, 0)
+	if q.credit.overdrawn() {
+		t.Error("got an overdraft without any grant")
+	}
+	for quota, want := range map[wire.Quota]bool{
+		{Writes: 1, Bytes: 4096}: false, {Writes: 0, Bytes: 4096}: true, {Writes: 1, Bytes: 4095}: true,
+	} {
+		if q.grant([]wire.Grant{{Guest: quota}}); q.credit.overdrawn() != want {
+			t.Errorf("got overdrawn = %t with a grant of %+v, want %t", !want, quota, want)
+		}
+	}
+}
+
+func TestGrantWakesAllWaitingWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue(t.Context(), func(error) {})
+		grantWrites(q, 0, 0)
+		for disk := range 2 {
+			go func() { _ = q.put(wire.DiskWrite{Disk: disk, Length: 512}) }()
+		}
+		synctest.Wait()
+		grantWrites(q, 1, 0)
+		if synctest.Wait(); q.open().count != 2 {
+			t.Errorf("got %d writes after the grant, want 2", q.open().count)
+		}
+	})
+}

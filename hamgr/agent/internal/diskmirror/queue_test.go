@@ -165,3 +165,28 @@ func TestWhichWritesEnterTheQueue(t *testing.T) {
 		})
 	}
 }
+
+func TestQueueIsNotCalmWhileWritesWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		waiting, queued int
+		waits           uint64
+		ticks           time.Duration
+	}{
+		"an idle queue":           {ticks: calmTicks + 1},
+		"a write that waits":      {waiting: 1, ticks: calmTicks + 10},
+		"a full queue":            {queued: initialQueued, ticks: calmTicks + 10},
+		"a write that has waited": {waits: 1, ticks: calmTicks + 11},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			q, began := newQueue(t.Context(), func(error) {}), time.Now()
+			q.waiting, q.queued = c.waiting, c.queued
+			time.AfterFunc(10*calmTick+calmTick/2, func() {
+				q.update(func() { q.waiting, q.queued, q.waits = 0, 0, c.waits })
+			})
+			check.Must(t, q.awaitCalm(t.Context()))
+			if got := time.Since(began); got != c.ticks*calmTick {
+				t.Errorf("%s: got calm after %v, want %v", name, got, c.ticks*calmTick)
+			}
+		})
+	}
+}

@@ -1,9 +1,13 @@
 package diskmirror
 
 import (
+	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/hamgr/hamgr/internal/buffers"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -43,4 +47,52 @@ func TestTail(t *testing.T) {
 	if _, _, ok := q.uncommitted(); ok {
 		t.Error("got a complete tail after a refused write, want an incomplete one")
 	}
+}
+
+// A pool may drop any buffer, so only many attempts show that one is reused.
+func TestDataIsReusedOnlyWhenTheTailDoesNotNeedIt(t *testing.T) {
+	for _, c := range []struct {
+		epoch           uint64
+		committed, want bool
+	}{{1, false, true}, {2, false, false}, {2, true, true}} {
+		reused := false
+		for range 100 {
+			q, data := newQueue(t.Context(), func(error) {}), buffers.Get(4096)
+			q.batches[0].epoch, q.lifted = c.epoch, 1
+			check.Must(t, q.put(wire.DiskWrite{Length: 4096, Data: data}))
+			check.Must(t, q.sendNext(func(context.Context, uint64, []wire.DiskWrite) error { return nil }))
+			if c.committed {
+				q.committed(c.epoch)
+			}
+			for range 2 {
+				reused = &buffers.Get(4096)[0] == &data[0] || reused
+			}
+		}
+		if reused != c.want {
+			t.Errorf("%+v: got reused = %t", c, reused)
+		}
+	}
+}
+
+func TestCommitSignalsOnlyAFullEpoch(t *testing.T) {
+	for bytes, want := range map[int]int{checkpointEpochs.bytes - 1: 0, checkpointEpochs.bytes: 1} {
+		q := newQueue(t.Context(), func(error) {})
+		q.batches = []batch{{epoch: 2, bytes: bytes}}
+		if q.committed(1); len(q.full) != want {
+			t.Errorf("got %d signals for an open epoch of %d bytes, want %d", len(q.full), bytes, want)
+		}
+	}
+}
+
+func TestFlushOfTheTailEndsWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newQueue(t.Context(), func(error) {})
+		q.batches[0].epoch = 2
+		writePage(t, q, 0)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := q.flush(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want the end of the context", err)
+		}
+	})
 }

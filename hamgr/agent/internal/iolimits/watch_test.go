@@ -18,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/qmptest"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // disk returns the XML of a disk with a limit of writes. A limit of 0 means none.
@@ -248,5 +249,25 @@ func TestFailedCommandIsRepeatedUnlessRefused(t *testing.T) {
 			time.Sleep(2 * idleInterval)
 			g.wantSet(want...)
 		})
+	}
+}
+
+func TestOnlyAFailedCheckIsLogged(t *testing.T) {
+	for _, down := range []error{nil, errors.New("libvirt is down")} {
+		var text strings.Builder
+		log := slog.New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		NewWatch(&fakeGuest{T: t, pid: 1, down: down}, "g1", log).check(t.Context(), false)
+		if logged := text.Len() > 0; logged != (down != nil) {
+			t.Errorf("got the log %q after the error %v", text.String(), down)
+		}
+	}
+}
+
+// Emptying the buckets of a filter writes no limit, so it cannot undo a change of the owner.
+func TestFilterNeedsNoConfirmation(t *testing.T) {
+	w := NewWatch(&fakeGuest{T: t, pid: 1}, "g1", slog.New(slog.DiscardHandler))
+	check.Must(t, w.forgive(t.Context(), []group{{disks: []string{"a"}, filter: true}, {disks: []string{"b"}}}, nil))
+	if w.unconfirmed["a"] || !w.unconfirmed["b"] {
+		t.Errorf("got the unconfirmed disks %v, want only b", w.unconfirmed)
 	}
 }

@@ -1,15 +1,20 @@
 package replication
 
 import (
+	"context"
 	"net"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -40,6 +45,7 @@ func TestBottlenecksAreToldApart(t *testing.T) {
 		{"no credit", loadSample{disks: forCredit, pageBytes: 9 << 20}, true, apiv1.BottleneckBackupDisk},
 		{"a full link", loadSample{disks: forCommit, linkFull: true}, false, apiv1.BottleneckLink},
 		{"busy hosts", loadSample{disks: forCommit}, false, apiv1.BottleneckDiskWrites},
+		{"many pages without pauses", loadSample{disks: forCommit, pageBytes: 200 << 20}, false, apiv1.BottleneckDiskWrites},
 		{
 			"a backup host that does not read", loadSample{disks: forCommit, linkFull: true, peerBehind: time.Second},
 			false, apiv1.BottleneckDiskWrites,
@@ -132,4 +138,44 @@ func TestLinkIsFullWhileDataWaitsForThePeer(t *testing.T) {
 
 	go func() { _, _ = conn.Write(make([]byte, 64<<20)) }() // Nobody reads.
 	check.Until(t, "the link is full", func() bool { full, behind := linkState(conn); return full && behind > 0 })
+}
+
+func TestBottleneckWatchSamplesTheLinkEachSecond(t *testing.T) {
+	conn, _ := tcpPair(t)
+	go func() { _, _ = conn.Write(make([]byte, 64<<20)) }() // Nobody reads.
+	check.Until(t, "the peer is behind", func() bool { _, behind := linkState(conn); return behind > 0 })
+
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(wait.UntilTick(time.Second)+2500*time.Millisecond, cancel)
+		b := &bottleneckWatch{
+			link:  &link{ctx: ctx, conn: conn, sender: wire.NewSender(nil)},
+			stats: NewStats(), degraded: &degradation{}, disks: newFixture(t, core.ModeRestart).disks,
+		}
+		if b.run(); len(b.samples) != 3 || b.samples[0].peerBehind == 0 {
+			t.Errorf("got the samples %+v, want three in which the peer is behind", b.samples)
+		}
+	})
+}
+
+// clusterBeforeSlowed has a host whose version does not know core.Slowed.
+type clusterBeforeSlowed struct{ *fakeCluster }
+
+func (clusterBeforeSlowed) State() core.State {
+	return core.State{Nodes: map[string]core.Node{"h2": {}}}
+}
+
+func TestBottleneckIsNotRecordedDuringAnUpgrade(t *testing.T) {
+	f := newFixture(t, core.ModeRestart)
+	b := &bottleneckWatch{
+		link:    &link{node: &node.Node{Cluster: clusterBeforeSlowed{}}, log: f.link.log, policy: f.link.policy},
+		cluster: fakeManagers{f.cluster}, stats: NewStats(), degraded: &degradation{},
+		seen: map[apiv1.Bottleneck]time.Time{},
+	}
+	for i := range bottleneckSamples {
+		b.observe(time.Now(), loadSample{disks: forCredit}.after(i))
+	}
+	if got := b.stats.Snapshot().Bottleneck; got != apiv1.BottleneckBackupDisk || len(f.cluster.reported) > 0 {
+		t.Errorf("got %q and the events %v, want the bottleneck without an event", got, f.cluster.reported)
+	}
 }

@@ -1,12 +1,14 @@
 package replication
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -79,4 +81,45 @@ func TestLeaveWaitsForTheMove(t *testing.T) {
 	}
 	close(s.move.over)
 	check.Receive(t, left, "the end of Leave")
+}
+
+func TestEpochWithOutputTeachesTheWritePattern(t *testing.T) {
+	w, e := newFixture(t, core.ModeRestart).writes, &protocol.Epoch{Number: 1}
+	w.sent = time.Now()
+	check.Must(t, w.Capture(e, func() error { e.DiskWrites = 3; return nil }))
+	if got := w.requests.remaining(); got != 3 {
+		t.Errorf("got %d expected writes, want 3", got)
+	}
+}
+
+// Such an epoch may need no commit, and then no END would release the frames.
+func TestEpochWithoutWritesHoldsNoFramesBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.ModeRestart)
+		f.serve(gigabit, 0)
+		check.Must(t, f.writes.Capture(&protocol.Epoch{Number: 1}, func() error { return nil }))
+		check.Must(t, f.link.sender.Disk(t.Context(), 2, []wire.DiskWrite{{Length: 512}}))
+		if f.link.sender.Sent() == 0 {
+			t.Error("a write of the next epoch was not sent")
+		}
+	})
+}
+
+// countedOutputWaits counts the waits for a guest that sends nothing.
+type countedOutputWaits struct {
+	fakeOutput
+	waits int
+}
+
+func (o *countedOutputWaits) AwaitOutput(context.Context, time.Time) (bool, error) {
+	o.waits++
+	return false, nil
+}
+
+func TestEpochWithoutWritesWaitsForNoFurtherOnes(t *testing.T) {
+	w, output := newFixture(t, core.ModeRestart).writes, &countedOutputWaits{}
+	w.output = output
+	if check.Must(t, w.Run()); output.waits != 1 {
+		t.Errorf("got %d waits for output, want 1", output.waits)
+	}
 }
