@@ -195,3 +195,43 @@ func TestSnapshotCachesOnlyWhatIsNeeded(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotReturnsOnlyWhatItCouldRead(t *testing.T) {
+	c := twoCommittedBlocks(t, nil)
+	s, err := c.Snapshot()
+	check.Must(t, err)
+	defer s.Close()
+	const saved, live = 0, 1
+	c.commit(t, data(0, saved*Block, 3, Block))
+	wantRead := func(what string, block uint64, decide func(int) unix.Errno, want error) {
+		t.Helper()
+		err := decidingReads(t, decide, func() error {
+			_, err := s.ReadBlocks(make([]byte, Block), 0, []uint64{block}, nil, true)
+			return err
+		})
+		if !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", what, err, want)
+		}
+	}
+
+	wantRead("a bad block in the replica", live, failingRead(1, unix.EIO), unix.EIO)
+	wantRead("a bad block that was saved before", saved, failingRead(1, unix.EIO), nil)
+	wantRead("a bad saved block", saved, failingRead(2, unix.EIO), unix.EIO)
+	wantRead("an end during the read of a saved block", saved, func(read int) unix.Errno {
+		if read == 2 {
+			s.end(errEvicted)
+		}
+		return 0
+	}, errEvicted)
+}
+
+func TestSnapshotReturnsNoBlockAfterARollback(t *testing.T) {
+	c := twoCommittedBlocks(t, nil)
+	s, err := c.Snapshot()
+	check.Must(t, err)
+	defer s.Close()
+	c.files[0].rolledBack.Store(true)
+	if _, err := s.Read(new([Block]byte), 0, 0, nil); !errors.Is(err, errAltered) {
+		t.Errorf("got %v, want %v", err, errAltered)
+	}
+}

@@ -143,3 +143,57 @@ func TestBadSectorIsConfinedToItsBlock(t *testing.T) {
 		}
 	}
 }
+
+func TestViewEndsAtAnErrorOfItsVisitor(t *testing.T) {
+	v, err := twoCommittedBlocks(t, nil).View()
+	check.Must(t, err)
+	defer v.Close()
+	for _, first := range []unix.Errno{0, unix.EIO} { // After EIO, the blocks are read one by one.
+		visits := 0
+		err := decidingReads(t, failingRead(1, first), func() error {
+			return v.Blocks(0, 0, 2, nil, func([]byte) error { visits++; return unix.ENOSPC })
+		})
+		if !errors.Is(err, unix.ENOSPC) || visits != 1 {
+			t.Errorf("got %v after %d blocks, want ENOSPC after the first", err, visits)
+		}
+	}
+}
+
+func TestViewOfAnOverlayNeedsItsTableAndItsData(t *testing.T) {
+	v, err := twoCommittedBlocks(t, &wire.Image{File: "/srv/vda.img", Format: "raw"}).View()
+	check.Must(t, err)
+	defer v.Close()
+	for read := 1; read <= 2; read++ {
+		err := decidingReads(t, failingRead(read, unix.ESTALE), func() error {
+			_, err := v.Sums(0, 0, 2, bytes.NewReader(nil))
+			return err
+		})
+		if !errors.Is(err, unix.ESTALE) {
+			t.Errorf("got %v after read %d has failed, want ESTALE", err, read)
+		}
+	}
+}
+
+func TestViewAlignsItsReads(t *testing.T) {
+	v, err := twoCommittedBlocks(t, nil).View()
+	check.Must(t, err)
+	defer v.Close()
+	buf, release := alignedBuffer(2 * directAlignment)
+	defer release()
+	content := filledBlocks(1, 2, 0) // The file ends before the third block.
+	for name, c := range map[string]struct {
+		into []byte
+		at   int
+	}{
+		"offset": {buf[:directAlignment], Block - sector}, "length": {buf[:sector], Block},
+		"address": {buf[1:][:directAlignment], 0}, "end of the file": {buf, 2*Block - directAlignment},
+	} {
+		copy(buf, filledBlocks(9))
+		check.Must(t, inject.Calls([]int32{unix.SYS_PREAD64}, func(n inject.Notification) unix.Errno {
+			return map[bool]unix.Errno{true: unix.EINVAL}[(n.Args[1]|n.Args[2]|n.Args[3])%directAlignment != 0]
+		}, func() { err = v.readAt(0, c.into, int64(c.at)) }))
+		if err != nil || !bytes.Equal(c.into, content[c.at:][:len(c.into)]) {
+			t.Errorf("%s: got %v or other data, want that of the disk", name, err)
+		}
+	}
+}

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -38,4 +41,13 @@ func TestExport(t *testing.T) {
 		t.Errorf("got %v and the last backup %s, want the program's error and %s", err, last.Dir, first.Dir)
 	}
 	wantError(t, "extend", chainOf(t, first).CanExtend(dir, MaxChain), "no images")
+}
+
+func TestExportNeedsAllChecksums(t *testing.T) {
+	from := newGuest().source()
+	from.Read = func(q apiv1.SnapshotRead) ([]byte, error) { return nil, map[bool]error{false: unix.EIO}[q.NextData] }
+	_, err := Export(t.Context(), t.TempDir(), from, options(nil), func([]nbd.Export) error { return nil })
+	if !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
 }

@@ -240,3 +240,51 @@ func TestYieldEndsWithAnError(t *testing.T) {
 		}
 	})
 }
+
+func TestBriefPipelineShrinksOnlyAfterASlowRequest(t *testing.T) {
+	const depth = 8
+	for _, c := range []struct {
+		place, want int
+		took        time.Duration
+	}{{2, depth, briefQueueing / 2}, {depth, depth + 1, briefQueueing / 2}, {depth, depth / 2, 2 * briefQueueing}} {
+		p := Pipeline{Brief: true, depth: depth}
+		if p.adapt(&request{place: c.place, took: c.took}); p.depth != c.want {
+			t.Errorf("got the depth %d after %v in place %d, want %d", p.depth, c.took, c.place, c.want)
+		}
+	}
+}
+
+func TestNewPipelineStartsSeveralRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p Pipeline
+		began := time.Now()
+		for range initialDepth {
+			check.Must(t, p.Go(func() error { time.Sleep(time.Second); return nil }, nil))
+		}
+		if check.Must(t, p.Wait()); time.Since(began) != time.Second {
+			t.Errorf("got %v for %d requests, want the time of one", time.Since(began), initialDepth)
+		}
+	})
+}
+
+func TestTurnsGrowWhileNoGuestIsHarmed(t *testing.T) {
+	// A guest that is active only during the turns gets a rest that is long enough to measure.
+	for step, wantRest := range map[uint64]time.Duration{0: glance, 100: minRest} {
+		synctest.Test(t, func(t *testing.T) {
+			var requests uint64
+			y := NewYielder(func() uint64 { return requests }, func() uint64 { return 0 })
+			yieldAfter := func(work time.Duration) time.Duration {
+				time.Sleep(work)
+				began := time.Now()
+				check.Must(t, y.Yield(t.Context(), nil))
+				return time.Since(began)
+			}
+			for _, turn := range []time.Duration{firstTurn, 2 * firstTurn, 4 * firstTurn, maxTurn, maxTurn} {
+				requests += step
+				if early, rest := yieldAfter(turn-1), yieldAfter(1); early != 0 || rest != wantRest {
+					t.Errorf("got rests of %v within a turn of %v and %v after it, want 0 and %v", early, turn, rest, wantRest)
+				}
+			}
+		})
+	}
+}

@@ -5,10 +5,15 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -61,4 +66,102 @@ func TestConcurrentReadsGetTheirOwnReplies(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+func simpleReplyTo(cookie uint64) []byte {
+	return be.AppendUint64(be.AppendUint32(be.AppendUint32(nil, responseMagic), 0), cookie)
+}
+
+func TestMalformedReplyEndsAllReads(t *testing.T) {
+	const header, outside = "invalid chunk header", "outside the requested range"
+	end := replyChunk(1, lastChunk, 0)
+	for name, c := range map[string]struct {
+		reply []byte
+		want  string
+	}{
+		"another magic number": {append([]byte{0}, end[1:]...), header},
+		"another request":      {replyChunk(7, lastChunk, 0), header},
+		"a huge chunk":         {be.AppendUint32(bytes.Clone(end[:16]), maxChunk+1), header},
+		"a simple reply":       {simpleReplyTo(1), "invalid reply"},
+		"half an offset":       {replyChunk(1, lastChunk, chunkData, 0), outside},
+		"data before the read": {replyChunk(1, lastChunk, chunkData, 1<<32-1, 1<<32-8, 9), outside},
+		"data beyond its end":  {replyChunk(1, lastChunk, chunkData, 0, 1, 9), outside},
+	} {
+		client := replaying(c.reply, replyChunk(2, lastChunk, 0))
+		for read := range 2 {
+			if err := client.Read(make([]byte, 4), 0); err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s: got %v from read %d, want %q", name, err, read, c.want)
+			}
+		}
+		if len(client.pending) > 0 {
+			t.Errorf("%s: got %d pending requests, want none", name, len(client.pending))
+		}
+	}
+}
+
+func TestTruncatedChunkFailsARead(t *testing.T) {
+	data := replyChunk(1, lastChunk, chunkData, 0, 0, 9)
+	for part, reply := range map[string][]byte{
+		"header": data[:18], "offset": data[:24], "data": data[:30], "other payload": replyChunk(1, lastChunk, 0, 9)[:22],
+	} {
+		if err := replaying(reply).Read(make([]byte, 4), 0); !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("got %v for a truncated %s, want %v", err, part, io.ErrUnexpectedEOF)
+		}
+	}
+}
+
+func TestQuestionNeedsAStructuredReply(t *testing.T) {
+	var got []uint16
+	take := func(kind uint16, _ []byte) error { got = append(got, kind); return syscall.EDOM }
+	if err := replaying(simpleReplyTo(1)).ask(request{}, take); err == nil {
+		t.Error("got no error for a simple reply, want one")
+	}
+	err := replaying(replyChunk(1, 0, chunkData, 0, 0, 9), replyChunk(1, lastChunk, chunkStatus)).ask(request{}, take)
+	if !errors.Is(err, syscall.EDOM) || !slices.Equal(got, []uint16{chunkData}) {
+		t.Errorf("got %v after the chunks %v, want the error of the first", err, got)
+	}
+}
+
+func TestRequestIsNotAnsweredTwice(t *testing.T) {
+	c := replaying(replyChunk(1, lastChunk, 0))
+	c.pending = map[uint64]*call{1: {done: true}}
+	if _, err := c.receive(); err == nil {
+		t.Error("got no error for a second reply, want one")
+	}
+}
+
+func TestNothingFollowsARequestThatWasNotSent(t *testing.T) {
+	c := replaying(replyChunk(2, lastChunk, 0))
+	for _, c.conn = range []net.Conn{brokenConn{}, discardingConn{}} {
+		if err := c.Write(0, []byte{1}); !errors.Is(err, syscall.EPIPE) {
+			t.Errorf("got %v on a %T, want %v", err, c.conn, syscall.EPIPE)
+		}
+	}
+}
+
+// silentServer ends its connection after a second, and counts the reads.
+type silentServer struct{ reads atomic.Int32 }
+
+func (s *silentServer) Read([]byte) (int, error) {
+	s.reads.Add(1)
+	time.Sleep(time.Second)
+	return 0, io.EOF
+}
+
+func TestOnlyOneCallerReadsTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var server silentServer
+		c := &Client{conn: discardingConn{}, in: bufio.NewReader(&server)}
+		var all sync.WaitGroup
+		for range 3 {
+			all.Go(func() {
+				if err := c.Read(make([]byte, 1), 0); !errors.Is(err, io.EOF) {
+					t.Errorf("got %v, want the end of the connection", err)
+				}
+			})
+		}
+		if all.Wait(); server.reads.Load() != 1 {
+			t.Errorf("got %d reads of the connection, want 1", server.reads.Load())
+		}
+	})
 }

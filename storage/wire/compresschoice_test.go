@@ -103,3 +103,51 @@ func TestCompressorThatIsMostlyIdleIsNeverQuestioned(t *testing.T) {
 		}
 	}
 }
+
+func TestEachWindowDecidesAboutTheNext(t *testing.T) {
+	type state struct {
+		plain, trial bool
+		hold, left   int
+	}
+	for name, test := range map[string]struct {
+		before      state
+		rate, other float64 // of this window, and of the other way; the compressor handles 1000
+		want        state
+	}{
+		"a plain trial wins":        {state{true, true, 8, 0}, 900, 500, state{true, false, minHold, minHold}},
+		"a plain trial loses":       {state{true, true, 8, 0}, 520, 500, state{false, false, 32, 32}},
+		"a compressed trial wins":   {state{false, true, 8, 0}, 500, 400, state{false, false, minHold, minHold}},
+		"a compressed trial loses":  {state{false, true, 32, 0}, 500, 900, state{true, false, maxHold, maxHold}},
+		"plain stays faster":        {state{true, false, 8, 5}, 900, 500, state{true, false, 8, 4}},
+		"plain is due for a trial":  {state{true, false, 8, 1}, 900, 500, state{false, true, 8, 0}},
+		"plain is no longer faster": {state{true, false, 8, 5}, 520, 500, state{false, true, 8, 5}},
+		"plain becomes a trickle":   {state{true, false, 8, 5}, 200, 100, state{false, true, 8, 5}},
+		"compression stays faster":  {state{false, false, 8, 5}, 500, 400, state{false, false, 8, 4}},
+		"compression is slower":     {state{false, false, 8, 5}, 500, 900, state{false, false, 8, 4}},
+	} {
+		c := compressionChoice{
+			plain: test.before.plain, trial: test.before.trial, hold: test.before.hold, left: test.before.left,
+			bytes: 1000, busy: time.Second, plainRate: test.other, compressedRate: test.other, compressorRate: 1000,
+		}
+		c.endWindow(test.rate)
+		if got := (state{c.plain, c.trial, c.hold, c.left}); got != test.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
+		}
+	}
+}
+
+func TestFirstCopySendsEachSlabOnceAndTimesItsCompression(t *testing.T) {
+	for _, plain := range []bool{false, true} {
+		var pages Pages
+		pages.Add(0, 0, bytes.Repeat([]byte("page"), PageSize/4))
+		e := pageEncoder{compressor: compressor{enabled: true}}
+		e.choice.plain, e.choice.began, e.choice.busy = plain, time.Now().Add(time.Hour), time.Second
+		sent := bytes.NewReader(bytes.Join(e.frames(pages.rest(), 0), nil))
+		if _, _, err := readFrame(sent, new([]byte)); err != nil || sent.Len() > 0 {
+			t.Errorf("plain = %t: got %v and %d bytes after the first frame, want none", plain, err, sent.Len())
+		}
+		if timed := e.choice.busy > time.Second; timed == plain {
+			t.Errorf("plain = %t: got %v more in the compressor", plain, e.choice.busy-time.Second)
+		}
+	}
+}

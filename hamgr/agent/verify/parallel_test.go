@@ -264,3 +264,57 @@ func TestErrorEndsTheRequestsToTheBackupHost(t *testing.T) {
 		}
 	})
 }
+
+func TestSerialRunMakesOneCallAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, began := diskArray(), time.Now()
+		_, err := Run(t.Context(), d, 2*stepSize, record(nil, new([]uint64)))
+		if want := 2 * (blocksPerStep/blocksPerRead*d.readTime + d.askTime); err != nil || time.Since(began) < want {
+			t.Errorf("got %v after %v, want the sum of all calls, %v", err, time.Since(began), want)
+		}
+	})
+}
+
+func TestErrorBeforeARestEndsTheRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, steps := diskArray(), 0
+		d.askTime = time.Second // The turn is over after the first step.
+		_, err := RunParallel(t.Context(), d, 10*stepSize, Observer{Compared: func(_, _ uint64) error {
+			steps++
+			return map[int]error{2: syscall.EIO}[steps]
+		}})
+		if !errors.Is(err, syscall.EIO) || steps != 2 {
+			t.Errorf("got %v after %d steps, want EIO after 2", err, steps)
+		}
+	})
+}
+
+// unsearchable has data in its first step, and cannot tell what follows.
+type unsearchable struct{ *devices }
+
+func (unsearchable) NextData(first uint64) (start, end uint64, err error) {
+	if first > 0 {
+		return 0, 0, syscall.EIO
+	}
+	return 0, blocksPerStep, nil
+}
+
+func (unsearchable) NextReplicaData(_ context.Context, first uint64) (start, end uint64, err error) {
+	return first, first, nil
+}
+
+func TestFailedSearchLeavesNoRequestBehind(t *testing.T) {
+	for _, askTime := range []time.Duration{0, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			d := diskArray()
+			d.askTime = askTime
+			_, err := RunParallel(t.Context(), unsearchable{d}, 2*stepSize, Observer{
+				Skipped: func(bytes uint64) { t.Errorf("got %d skipped bytes, want no call without a hole", bytes) },
+			})
+			if !errors.Is(err, syscall.EIO) || d.asking.Load() != 0 || d.read.Load() != stepSize {
+				t.Errorf("got %v with %d requests in flight and %d bytes read, want EIO after one whole step",
+					err, d.asking.Load(), d.read.Load())
+			}
+		})
+	}
+}

@@ -92,3 +92,10 @@ func TestOnlyHolesOnBothHostsAreSkipped(t *testing.T) {
 		}
 	}
 }
+
+func TestObserverNeedNotFollowTheHoles(t *testing.T) {
+	d := &thinDisk{model: newModel()}
+	if _, err := Run(t.Context(), d, thinSize, Observer{}); err != nil || d.read != 0 {
+		t.Errorf("got %v after %d bytes of an empty disk, want no error and no read", err, d.read)
+	}
+}

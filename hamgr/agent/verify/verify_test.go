@@ -203,3 +203,13 @@ func TestFailureIsNoAnswer(t *testing.T) {
 		})
 	}
 }
+
+func TestMismatchThatCannotBeReportedIsNotRepaired(t *testing.T) {
+	m := newModel()
+	m.replica[0] ^= 1
+	observer := record(nil, new([]uint64))
+	observer.Mismatched = func([]uint64) error { return syscall.ENOSPC }
+	if _, err := Run(t.Context(), m, diskSize, observer); !errors.Is(err, syscall.ENOSPC) || m.resent != 0 {
+		t.Errorf("got %v after %d resends, want ENOSPC and none", err, m.resent)
+	}
+}

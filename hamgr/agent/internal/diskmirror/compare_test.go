@@ -6,9 +6,13 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -107,4 +111,75 @@ func TestChecksumResyncSkipsWhatIsEmptyOnBothHosts(t *testing.T) {
 			wantReplica(t, r, replica, e.content)
 		})
 	}
+}
+
+// limitedExport fails the reads that are longer than a limit.
+type limitedExport struct {
+	export
+	limit int
+}
+
+func (e limitedExport) Read(b []byte, offset uint64) error {
+	if len(b) > e.limit {
+		return syscall.E2BIG
+	}
+	return e.export.Read(b, offset)
+}
+
+func TestChecksumsAreReadInOrdinaryRequests(t *testing.T) {
+	const size = 6 * inflight.RequestSize
+	full := filledExport{blocks: slices.Repeat([]nbd.Block{{HasData: true}}, size/block)}
+	for limit, want := range map[int]error{inflight.RequestSize: nil, 0: syscall.E2BIG} {
+		r, _ := newThinReader(t, size, nil)
+		r.export = limitedExport{full, limit}
+		_, err := r.sums(0, size, false)
+		if later := r.mirror.reads.Wait(); !errors.Is(err, want) || later != nil {
+			t.Errorf("limit %d: got %v and later %v, want only %v", limit, err, later, want)
+		}
+	}
+}
+
+func TestFirstErrorEndsAComparison(t *testing.T) {
+	for want, fail := range map[error]func(*reader){
+		syscall.E2BIG:    func(r *reader) { r.export = limitedExport{r.export, 0} },
+		syscall.ENOSPC:   func(r *reader) { r.mirror.queue.fail(syscall.ENOSPC) },
+		io.ErrClosedPipe: func(*reader) {},
+	} {
+		for _, requests := range []uint64{1, 64} {
+			synctest.Test(t, func(t *testing.T) {
+				r, _ := newThinReader(t, requests*sumsAtOnce, nil)
+				defer r.mirror.reads.Close()
+				closed, _ := check.Pipe()
+				check.Must(t, closed.Close())
+				r.export, r.mirror.session.Sender = movedExport{every: requests}, wire.NewSender(closed)
+				fail(r)
+				steps := 0
+				err := r.mirror.compare(r, true, func(uint64) { steps++ })
+				if !errors.Is(err, want) || strings.Contains(err.Error(), "wait for") || steps > inflight.Depth {
+					t.Errorf("got %v after %d of %d requests, want %v before any answer", err, steps, requests, want)
+				}
+			})
+		}
+	}
+}
+
+func TestReadsOfChecksumRequestsOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const requests, readTime = 8, 5 * time.Millisecond
+		r, _ := newThinReader(t, requests*sumsAtOnce, nil)
+		ours, theirs := check.Pipe()
+		defer ours.Close()
+		r.export, r.mirror.session.Sender = movedExport{every: 1}, wire.NewSender(ours)
+		r.mirror.session.Sender.FollowGrants(1, func([]wire.Grant) {})
+		go func() {
+			backup := wire.NewReceiver(theirs)
+			for f, err := backup.Next(); err == nil; f, err = backup.Next() {
+				_ = backup.Differ(make([]bool, len(f.Sums.Sums))) // compare reports a missing answer.
+			}
+		}()
+		began := time.Now()
+		if err := r.mirror.compare(r, true, func(uint64) {}); err != nil || time.Since(began) > requests*readTime/2 {
+			t.Errorf("got %v after %v, want at most half the time of all reads", err, time.Since(began))
+		}
+	})
 }

@@ -85,3 +85,14 @@ func TestCopyEndsWithTheSession(t *testing.T) {
 		t.Errorf("got %v with the piece %v, want a cancellation and no piece", err, q.reading)
 	}
 }
+
+func TestOnlyTheLastPartOfAPieceHasItsCapacity(t *testing.T) {
+	p := &piece{data: make([]byte, 3*block, 4*block)}
+	copy(p.data, bytes.Repeat([]byte{1}, block))
+	p.data[2*block] = 1
+	for _, want := range []int{block, 0, 2 * block} {
+		if got := cap(p.take().Data); got != want {
+			t.Errorf("got a capacity of %d bytes, want %d", got, want)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -170,5 +171,25 @@ func TestJobMustMakeProgressUntilItIsParked(t *testing.T) {
 				t.Errorf("got %v and parked = %t, want a stall: %t", err, parked, stalls)
 			}
 		})
+	}
+}
+
+func TestSyncFollowsGrantsAndWritesBackForCheckpoints(t *testing.T) {
+	for mode, writesBack := range map[core.Mode]bool{core.ModeRestart: false, core.Buffer: true} {
+		m, _ := mirrorOnFakeQEMU(t, nil)
+		ours, theirs := check.Pipe()
+		m.synced, m.session.ID, m.session.Policy.Mode = new(atomic.Pointer[Mirror]), "a", mode
+		m.session.Sender = wire.NewSender(ours)
+		_, err := m.Sync()
+		check.Must(t, err)
+		check.Must(t, wire.NewReceiver(theirs).Grant(make([]wire.Grant, 1)))
+		check.Until(t, "the queue has the grant", func() (granted bool) {
+			m.queue.update(func() { granted = m.queue.credit.granted })
+			return granted
+		})
+		m.Close(true)
+		if ours.Close(); (m.cache != nil) != writesBack {
+			t.Errorf("%s: got the write-back %v, want one: %t", mode, m.cache, writesBack)
+		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -212,5 +213,51 @@ func TestRequestThatEndsBeforeItsTurnFails(t *testing.T) {
 	cancel(unix.EPIPE)
 	if err := r.runAll(ctx, read); !errors.Is(err, unix.EPIPE) {
 		t.Errorf("got %v, want %v", err, unix.EPIPE)
+	}
+}
+
+func TestRequestWithoutReadsNeedsNoTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Reader{Node: &node.Node{}}
+		check.Must(t, r.runAll(t.Context(), []func() error{func() error { return nil }}))
+		check.Send(t, r.reads.turn, struct{}{}, "another request takes its turn")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		check.Must(t, r.runAll(ctx, nil))
+	})
+}
+
+func TestOnlyABackupYieldsToTheReplicasOwnGuest(t *testing.T) {
+	backup, verification := &Reader{Node: &node.Node{}, Snapshot: &storage.Snapshot{}}, &Reader{Node: &node.Node{}}
+	if a, b := len(backup.guests()), len(verification.guests()); a != 2 || b != 1 {
+		t.Errorf("got %d counters for a backup and %d for a verification, want 2 and 1", a, b)
+	}
+}
+
+func TestInvalidRequestsGetNoData(t *testing.T) {
+	disk := wire.Disk{Target: "vda", Size: 4 * storage.Block}
+	d, _ := replicaOf(t, disk, rand.New(rand.NewPCG(1, 0)))
+	snapshot, err := d.Snapshot()
+	check.Must(t, err)
+	r := &Reader{Node: &node.Node{}, Hello: wire.Hello{Disks: []wire.Disk{disk}}, Snapshot: snapshot}
+	defer r.Close()
+
+	const limited = "a read is limited"
+	for want, q := range map[string]apiv1.SnapshotRead{limited: {Disk: 1}, "beyond the end": {First: 3, Sums: 2}} {
+		if _, err := r.Read(t.Context(), q); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, want %q", q, err, want)
+		}
+	}
+	_, err = r.Checksums(t.Context(), apiv1.ChecksumRequest{Disk: 1})
+	if err == nil || !strings.Contains(err.Error(), limited) {
+		t.Errorf("got %v for the checksums of an unknown disk, want %q", err, limited)
+	}
+}
+
+func TestNeighboursEndWithTheirLoop(t *testing.T) {
+	calls := 0
+	neighbours([]uint64{1, 100})(func([]uint64) bool { calls++; return false })
+	if calls != 1 {
+		t.Errorf("got %d parts, want 1", calls)
 	}
 }

@@ -151,3 +151,29 @@ func TestPrimaryIsToldTheCause(t *testing.T) {
 		c.decide(core.GoSolo)
 	}
 }
+
+func TestCauseOfTheNewestCopyCountsInAnyOrder(t *testing.T) {
+	for _, generations := range [][]uint64{{1, 2}, {2, 1}} {
+		var p plan
+		for _, generation := range generations {
+			var c diskstore.Copy
+			c.DirGeneration = generation
+			p.passOver(c, unusable("copy %d", generation))
+		}
+		wantCause(t, p.cause, "copy 2")
+	}
+}
+
+func TestGrownOverlayCountsAsResized(t *testing.T) {
+	was := wire.Disk{Target: "vda", Size: 1, GrowsEmpty: true, Backing: &wire.Image{File: "/shared"}}
+	earlier, grown := &wire.Hello{Disks: []wire.Disk{was}}, was
+	grown.Size++
+	for want, d := range map[string]wire.Disk{"": was, "disk vda was resized": grown} {
+		if got := changedDisk(earlier, []wire.Disk{d}); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	if got := changedDisk(nil, []wire.Disk{grown}); got != "" {
+		t.Errorf("got %q without the earlier disks, want no guess", got)
+	}
+}

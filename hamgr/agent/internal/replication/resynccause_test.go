@@ -1,8 +1,11 @@
 package replication
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/agent/internal/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -70,5 +73,23 @@ func TestResyncEndsWithItsSession(t *testing.T) {
 	s.session(false)
 	if got := s.Snapshot().Resync; got != nil {
 		t.Errorf("got %+v after the session, want nothing", got)
+	}
+}
+
+func TestResyncIsInTheStatusAndItsCauseInTheLog(t *testing.T) {
+	for want, answer := range map[apiv1.Resync]wire.Accepted{
+		{Method: apiv1.ResyncBitmap}:                 {Since: &wire.Moment{}},
+		{Method: apiv1.ResyncChecksum, Cause: "gap"}: {Older: true},
+	} {
+		f := newFixture(t, core.ModeRestart)
+		var log strings.Builder
+		f.link.log, f.link.accepted = slog.New(slog.NewTextHandler(&log, nil)), answer
+		f.reportResync(diskmirror.Tracked{Gap: "gap"})
+		if got := f.guest.Stats.Snapshot().Resync; got == nil || *got != want {
+			t.Errorf("got %+v in the status, want %+v", got, want)
+		}
+		if logged := strings.Contains(log.String(), "cause="+want.Cause); logged != (want.Cause != "") {
+			t.Errorf("got the log %q for %+v, want a line only with a cause", log.String(), want)
+		}
 	}
 }

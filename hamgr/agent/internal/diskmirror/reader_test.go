@@ -1,0 +1,84 @@
+package diskmirror
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/syncbudget"
+	"github.com/hamgr/hamgr/internal/inflight"
+	"github.com/hamgr/hamgr/storage/nbd"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestSentPiecesAreChargedAndNoLongerTracked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 3 * inflight.RequestSize
+		r, _ := newThinReader(t, size, nil)
+		m, began := r.mirror, time.Now()
+		m.budget.total = syncbudget.New(inflight.RequestSize)
+		check.Must(t, errors.Join(r.send(0, size), m.reads.Wait()))
+		if took := time.Since(began); took < time.Second || len(m.queue.reading) > 0 {
+			t.Errorf("got %d tracked pieces after %v, want none after a wait for the budget", len(m.queue.reading), took)
+		}
+	})
+}
+
+func TestQueuedPieceCountsAsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newThinReader(t, block, nil)
+		check.Must(t, r.send(0, block))
+		time.Sleep(stallTimeout / 2)
+		check.Must(t, r.mirror.reads.Wait())
+		queued := time.Now()
+		if got := check.Receive(t, r.stall.C, "the stall").Sub(queued); got != stallTimeout {
+			t.Errorf("got a stall %v after the last piece, want %v", got, stallTimeout)
+		}
+	})
+}
+
+func TestPieceThatIsRefusedEndsItsRange(t *testing.T) {
+	r, _ := newThinReader(t, largeRange, nil)
+	defer r.mirror.reads.Close()
+	r.sent = func(uint64) { t.Error("got progress, want none") }
+	r.mirror.queue.fail(syscall.EPIPE)
+	if err := r.send(0, largeRange); !errors.Is(err, syscall.EPIPE) {
+		t.Errorf("got %v, want the error of the queue", err)
+	}
+}
+
+func TestNoReadStartsDuringARest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		m := &Mirror{ctx: ctx, yielder: inflight.NewYielder()}
+		time.Sleep(time.Second)
+		time.AfterFunc(time.Millisecond, cancel)
+		if err := m.startRead(func() error { return nil }, nil); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want an end during the rest", err)
+		}
+	})
+}
+
+func TestNoReadOutlivesItsExport(t *testing.T) {
+	for useErr, want := range map[error]error{nil: syscall.EIO, syscall.EPIPE: syscall.EPIPE} {
+		m, _ := mirrorOnFakeQEMU(t, nil)
+		err := m.read("", nbd.OpenMapped, func([]*reader) error {
+			return errors.Join(m.reads.Go(func() error { return syscall.EIO }, nil), useErr)
+		})
+		if left := m.reads.Wait(); !errors.Is(err, want) || left != nil {
+			t.Errorf("got %v, and %v from a remaining read, want %v and none", err, left, want)
+		}
+	}
+}
+
+func TestCopyYieldsToTheGuestsOfItsHost(t *testing.T) {
+	m, _ := mirrorOnFakeQEMU(t, nil)
+	m.hostWrites = new(atomic.Uint64)
+	if err := m.copy(); err != nil || m.yielder == nil {
+		t.Errorf("got %v and the yielder %v, want a copy that yields", err, m.yielder)
+	}
+}
