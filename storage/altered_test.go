@@ -403,3 +403,33 @@ func TestResyncMayGiveADemotedImageALaterTime(t *testing.T) {
 	check.Must(t, shiftTime(l.Path(0), -2*time.Hour))
 	l.wantState(Unclean)
 }
+
+func TestStampCountsOnlyInAnUnsealedMarkWithoutVersions(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	modified := backUp(t, l.Path(0)).modified.UnixNano()
+	same, later := stamp{1, modified}, stamp{1, modified + int64(time.Hour)}
+	for name, c := range map[string]struct {
+		mark             note
+		prepare          func(*Info)
+		touched, blaming bool
+	}{
+		"the same time":      {mark: note{Stamp: same}},
+		"an earlier change":  {mark: note{Stamp: same, Changed: true}, touched: true},
+		"it has gone back":   {mark: note{Stamp: later}, touched: true, blaming: true},
+		"less than a second": {mark: note{Stamp: stamp{1, modified + int64(time.Second) - 1}}, touched: true},
+		"a seal":             {mark: note{Stamp: later, Sealed: true}},
+		"versions":           {mark: note{Stamp: later, Versioned: true}},
+		"other files":        {mark: note{Stamp: stamp{2, later.Sum}}, touched: true},
+		"no file in a pool":  {prepare: func(i *Info) { i.Files = nil }},
+		"a known cause":      {mark: note{Stamp: later}, prepare: func(i *Info) { i.Altered = true }, touched: true},
+	} {
+		info := Inspect(l.dir)
+		info.note.Stamp, info.note.Sealed, info.flushed.Images = c.mark.Stamp, c.mark.Sealed, nil
+		if c.prepare != nil {
+			c.prepare(&info)
+		}
+		if info.checkVersions(c.mark); info.touched != c.touched || errors.Is(info.Err, errAltered) != c.blaming {
+			t.Errorf("%s: got touched = %t and %v, want %t and an error: %t", name, info.touched, info.Err, c.touched, c.blaming)
+		}
+	}
+}

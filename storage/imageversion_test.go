@@ -13,6 +13,7 @@ import (
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 	"github.com/hamgr/hamgr/test/volume"
 )
 
@@ -247,4 +248,38 @@ func TestKilledProcessLeavesABootableCopyInAPoolWithoutAttributes(t *testing.T) 
 			t.Errorf("attributes = %t: got %v and the state %v, want a copy that boots", attributes, err, Inspect(l.dir).State)
 		}
 	}
+}
+
+func TestVersionThatCannotBeReadIsAnError(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	image := l.files[0].File
+	err := l.failing("stat .*", unix.EIO, func() error {
+		_, err := versionOf(image)
+		return err
+	})
+	if !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v for the image, want EIO", err)
+	}
+	if _, found, err := readVersion(l.root + "/vda.raw"); found || !errors.Is(err, unix.ENOENT) {
+		t.Errorf("got %t and %v without a mark, want ENOENT", found, err)
+	}
+
+	check.Must(t, l.Close())
+	if differs, err := (samples{{Length: 1}}).differFrom(image); differs || err == nil { // Zero is also the sum of no data.
+		t.Errorf("got %t and %v for the samples, want only an error", differs, err)
+	}
+}
+
+func TestFirstVersionThatDoesNotFitIsNoError(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	file, err := openDiskFile(l.Path(0), l.layout[0])
+	check.Must(t, err)
+	defer file.Close()
+	mark, err := os.Create(l.root + "/" + replicaMark)
+	check.Must(t, err)
+	defer mark.Close()
+
+	check.Must(t, inject.Calls([]int32{unix.SYS_FSETXATTR}, func(inject.Notification) unix.Errno { return unix.ENOSPC },
+		func() { err = file.recordVersion(mark) }))
+	check.Must(t, err)
 }

@@ -6,13 +6,16 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 // shiftTime changes the modification time of a file, and nothing else.
@@ -341,4 +344,101 @@ func TestWritesOfARestoredGuestAreNoRestore(t *testing.T) {
 func TestUnreadableSampleIsNoRestore(t *testing.T) {
 	l := newLife(t, (*life).protect)
 	check.Must(t, errors.Join(l.failing("read .*", unix.EIO, l.Check), l.Check()))
+}
+
+// overwrite changes a sector of the first image as a commit does, but checks nothing afterwards.
+func (l *life) overwrite(offset uint64, value byte) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f, w := l.files[0], data(0, offset, value, sector)
+	defer endChange(f)
+	return f.change(w, func() error {
+		_, err := f.WriteAt(w.Data, int64(w.Offset))
+		return err
+	})
+}
+
+// watchingReads runs do, and calls before ahead of each of its reads of a file.
+func (l *life) watchingReads(before func(), do func() error) {
+	l.t.Helper()
+	var err error
+	check.Must(l.t, inject.Files(l.root, func(c inject.Call) unix.Errno {
+		if c.Name == "read" {
+			before()
+		}
+		return 0
+	}, func() { err = do() }))
+	check.Must(l.t, err)
+}
+
+func TestWriteDoesNotHideTheLossOfThePreviousOne(t *testing.T) {
+	for name, c := range map[string]struct {
+		offset  uint64
+		checked bool
+	}{
+		"it has replaced all samples": {offset: 0},
+		"a check has seen it":         {offset: Block / 2, checked: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t, (*life).protect)
+			check.Must(t, l.overwrite(0, 'b'))
+			old := backUp(t, l.Path(0))
+			check.Must(t, l.overwrite(c.offset, 'c'))
+			if c.checked {
+				check.Must(t, l.Check())
+			}
+			check.Must(t, errors.Join(os.WriteFile(old.path, old.data, 0o600), l.overwrite(c.offset, 'd')))
+			if err := l.Check(); !errors.Is(err, errAltered) {
+				t.Errorf("got %v, want %v", err, errAltered)
+			}
+		})
+	}
+}
+
+func TestWriteBesideTheSamplesReadsNothing(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Check)
+	l.watchingReads(func() { t.Error("got a read, want none") }, func() error { return l.overwrite(Block/2, 'b') })
+}
+
+func TestWriteDuringACheckNeitherWaitsNorCountsAsARestore(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	l.watchingReads(func() {
+		if !l.mu.TryLock() {
+			t.Error("got a read of an intact image under the lock")
+			return
+		}
+		l.mu.Unlock()
+	}, l.Check)
+
+	l.watchingReads(sync.OnceFunc(func() {
+		if err := l.overwrite(0, 'b'); err != nil {
+			t.Error(err)
+		}
+	}), l.Check)
+}
+
+func TestFailoverComparesTheSamples(t *testing.T) {
+	l, old := newLifeWithBackup(t)
+	check.Must(t, os.WriteFile(old.path, old.data, 0o600))
+	synctest.Test(t, func(*testing.T) { l.compareSamplesBriefly() }) // Its time limit cannot pass during a read there.
+	if err := l.files[0].checkRollback(); !errors.Is(err, errAltered) {
+		t.Errorf("got %v, want %v", err, errAltered)
+	}
+}
+
+func TestReopenedCopyKeepsItsSamples(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).Close)
+	want := Inspect(l.dir).versions["vda.raw"].Samples
+	check.Must(t, errors.Join(l.reopen(), l.Close()))
+	if got := Inspect(l.dir).versions["vda.raw"].Samples; got != want || got == (samples{}) {
+		t.Errorf("got the samples %v, want %v, and at least one", got, want)
+	}
+}
+
+func TestLastWritesOfAStoppedGuestCostNoBitmapResync(t *testing.T) {
+	l := newLife(t, (*life).protect, (*life).sealAndClose)
+	resume := &Resume{Known: []wire.Moment{Inspect(l.dir).Commit}, Dir: l.at("3"), Last: true}
+	check.Must(t, l.adopt(Open(l.dir, OpenOptions{Session: "b", Disks: l.layout, Resume: resume})))
+	check.Must(t, errors.Join(l.KeepOlder(func() {}), l.describe(), l.fill(1, 'b'), l.commit(1), l.Freeze(2), l.sealAndClose()))
+	l.wantBitmapResync(t, true)
 }

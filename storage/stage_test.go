@@ -398,3 +398,47 @@ func TestGuestWithinItsAllowanceNeverLosesItsReplica(t *testing.T) {
 		})
 	}
 }
+
+func TestStageWithinItsAllowanceWaitsOnlyForLoans(t *testing.T) {
+	const allowance, soon = 2 * smallStage, recallTime / 10
+	for name, c := range map[string]struct {
+		borrowed     bool
+		freed, waits time.Duration
+		fits         bool
+	}{
+		"there is no loan":  {false, time.Hour, 0, false},
+		"memory is freed":   {true, soon, soon, true},
+		"the loan persists": {true, time.Hour, recallTime, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			l := &Lender{Free: func() (uint64, error) {
+				if time.Since(began) < c.freed {
+					return 0, nil
+				}
+				return hostReserve, nil
+			}}
+			waiting, other := &stage{lender: l, allowance: allowance}, &stage{lender: l, allowance: allowance}
+			other.resize(allowance + 1)
+			if other.resize(allowance + 2); !c.borrowed {
+				other.resize(allowance)
+			}
+			if got := waiting.fits(allowance); got != c.fits || time.Since(began).Round(soon) != c.waits {
+				t.Errorf("%s: got %t after %v, want %t after %v", name, got, time.Since(began), c.fits, c.waits)
+			}
+			if time.Sleep(time.Hour); !other.fits(allowance + 3) {
+				t.Errorf("%s: got no loan after the wait", name)
+			}
+		})
+	}
+}
+
+func TestClosedImageNeedsNoMemory(t *testing.T) {
+	var l Lender
+	closed := tmpfsFile(t, 1)
+	l.unreserved.Store(&image{backing: closed}, uint64(mib))
+	check.Must(t, closed.Close())
+	if got := l.promised(); got != 0 {
+		t.Errorf("got %d bytes set aside, want none", got)
+	}
+}

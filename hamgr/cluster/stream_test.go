@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"math"
 	"net"
@@ -135,5 +136,20 @@ func TestDeadPeerIsNoticedWhateverTheSizeOfTheEntry(t *testing.T) {
 				t.Errorf("%d bytes: got %v after %v, want a timeout within %v", size, err, time.Since(began), limit)
 			}
 		})
+	}
+}
+
+// deadlineRefuser is a connection that accepts all data, but no deadline.
+type deadlineRefuser struct{ net.Conn }
+
+func (deadlineRefuser) SetDeadline(time.Time) error { return errors.ErrUnsupported }
+func (deadlineRefuser) Write(p []byte) (int, error) { return len(p), nil }
+
+func TestWriteExtendsOnlyADeadlineThatIsSet(t *testing.T) {
+	for deadline, want := range map[time.Time]error{{}: nil, time.Unix(1e9, 0): errors.ErrUnsupported} {
+		c := &conn{Conn: deadlineRefuser{}, deadline: deadline}
+		if _, err := c.Write([]byte{1}); !errors.Is(err, want) {
+			t.Errorf("%v: got %v, want %v", deadline, err, want)
+		}
 	}
 }

@@ -2,8 +2,10 @@ package tickle
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"testing"
 
@@ -108,5 +110,63 @@ func TestQuestionKeepsThePortOfTheService(t *testing.T) {
 		if q := question(c); fmt.Sprint(q.Guest, q.Peer) != want || q.MAC != c.Via || q.Via != c.MAC {
 			t.Errorf("%+v: got %+v, want %s", c, q, want)
 		}
+	}
+}
+
+// openOnNewHost returns a port at the tap g0, and the guest's end of that.
+func openOnNewHost(t *testing.T, sendsTo string) (port *Port, guest int) {
+	h := bridge.NewHost(t)
+	h.Bridge("br0")
+	guest = h.Tap("g0", "br0")
+	port, err := Open("g0", sendsTo)
+	h.Must(err)
+	t.Cleanup(port.Close)
+	return port, guest
+}
+
+func TestOnlyABridgePortNeedsADeviceAndKeepsIt(t *testing.T) {
+	for name, needs := range map[string]bool{"": false, "g0": false, "br0": true} {
+		t.Run("bridge="+name, func(t *testing.T) {
+			port, _ := openOnNewHost(t, name)
+			port.used[families[0].Guest.Addr()] = true
+			check.Must(t, port.Tickle(families[0]))
+			first := port.sender
+			if check.Must(t, port.Tickle(families[0])); (first != nil) != needs || port.sender != first {
+				t.Errorf("got the senders %v and %v, want the same, and one at all: %t", first, port.sender, needs)
+			}
+			if port.Tickle(apiv1.Connection{}) == nil {
+				t.Error("got no error for a connection without addresses")
+			}
+		})
+	}
+}
+
+func TestTickleLeavesADeviceThatIsNoBridgePort(t *testing.T) {
+	port, far := openOnNewHost(t, "g0")
+	want, err := Frame(families[0])
+	check.Must(t, err)
+	check.Until(t, "the tickle ACK is sent", func() bool {
+		check.Must(t, port.Tickle(families[0]))
+		frame := make([]byte, 2000)
+		_, err := unix.Read(far, frame)
+		return err == nil && bytes.Contains(frame, want)
+	})
+}
+
+func TestPortRemembersALimitedNumberOfAddresses(t *testing.T) {
+	port, guest := openOnNewHost(t, "br0")
+	for address := netip.MustParseAddr("10.1.0.0"); len(port.used) < Most; address = address.Next() {
+		port.used[address] = true
+	}
+	frame, err := Frame(families[0])
+	check.Must(t, err)
+	seen := false
+	check.Until(t, "the guest's segment is captured", func() bool {
+		_, err := unix.Write(guest, slices.Concat(make([]byte, bridge.VnetHeader), frame))
+		check.Must(t, errors.Join(err, port.Read(func(Segment) { seen = true })))
+		return seen
+	})
+	if len(port.used) != Most {
+		t.Errorf("got %d addresses, want %d", len(port.used), Most)
 	}
 }

@@ -8,10 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestRootCreatesAndGivesLocalFiles(t *testing.T) {
@@ -103,5 +106,27 @@ func TestReachNamesTheClosedDirectory(t *testing.T) {
 	}
 	if err := squash.QEMU.Reach(top + "/missing"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v, want ErrNotExist", err)
+	}
+}
+
+func TestGiveKeepsAModeThatSuffices(t *testing.T) {
+	check.NeedRoot(t)
+	const mode = fs.ModeDir | fs.ModeSticky | 0o770
+	dir := t.TempDir()
+	check.Must(t, errors.Join(os.Chmod(dir, mode), squash.QEMU.Give(dir)))
+	if info, err := os.Stat(dir); err != nil || info.Mode() != mode {
+		t.Errorf("got %v (%v), want the mode %v", info, err, mode)
+	}
+}
+
+func TestGiveReportsAModeThatCannotBeRead(t *testing.T) {
+	check.NeedRoot(t)
+	path := t.TempDir() + "/file"
+	check.Must(t, os.WriteFile(path, nil, 0))
+	var err error
+	check.Must(t, inject.Calls([]int32{unix.SYS_NEWFSTATAT}, func(inject.Notification) unix.Errno { return unix.EIO },
+		func() { err = squash.QEMU.Give(path) }))
+	if !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want EIO", err)
 	}
 }

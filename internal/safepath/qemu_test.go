@@ -8,11 +8,13 @@ import (
 	"os/user"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 const qemuUser, qemuGroup = 64055, 64056
@@ -144,6 +146,81 @@ func TestNewDirectoriesCanBeTraversed(t *testing.T) {
 	} {
 		if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != want {
 			t.Errorf("%s: got %v (%v), want the mode %o", dir, info, err, want)
+		}
+	}
+}
+
+// Another process may have created the directory in the meantime, or may have replaced it.
+func TestModeIsChangedOnlyForANewDirectoryThatIsClosed(t *testing.T) {
+	defer unix.Umask(unix.Umask(0o077))
+	for name, c := range map[string]struct {
+		exists  bool
+		perm    uint32
+		open    unix.Errno
+		changed bool
+	}{
+		"it is closed":        {perm: 0o755, changed: true},
+		"it is as requested":  {perm: 0o700},
+		"it exists":           {perm: 0o755, exists: true},
+		"it cannot be opened": {perm: 0o755, open: unix.EIO},
+	} {
+		top := t.TempDir()
+		if c.exists {
+			check.Must(t, os.Mkdir(top+"/new", 0o700))
+		}
+		dir, err := resolve(top)
+		check.Must(t, err)
+
+		var created entry
+		changed := false
+		check.Must(t, inject.Calls([]int32{unix.SYS_OPENAT, unix.SYS_FCHMODAT}, func(n inject.Notification) unix.Errno {
+			if n.Call == unix.SYS_OPENAT {
+				return c.open
+			}
+			changed = true
+			return unix.EPERM
+		}, func() { created, err = new(walker).create(dir, "new", c.perm) }))
+		if dir.close(); err == nil {
+			created.close()
+		}
+		if changed != c.changed || (err == nil) != (c.open == 0) {
+			t.Errorf("%s: got %v and a change of the mode: %t, want %t", name, err, changed, c.changed)
+		}
+	}
+}
+
+func TestNobodyIsQEMUWithoutLibvirt(t *testing.T) {
+	runQEMUAs(t, 0, 0)
+	QEMUDir += "/missing"
+	if _, _, known := QEMU(); known || isQEMU(0) || isQEMUGroup(0) {
+		t.Errorf("got known = %t, QEMU's user: %t and its group: %t, want none", known, isQEMU(0), isQEMUGroup(0))
+	}
+}
+
+func TestACLMayNotAdmitAGroupThatQEMUsAccountLacks(t *testing.T) {
+	runQEMUAs(t, stranger, qemuGroup)
+	if err := checkWithACL(t, 0, 5, 7, aclEntry{aclGroup, 7, qemuGroup + 1}); !errors.Is(err, ErrExposed) {
+		t.Errorf("got %v, want ErrExposed", err)
+	}
+}
+
+func TestIncompleteEntryOfAnACLIsIgnored(t *testing.T) {
+	acl, err := binary.Append(make([]byte, aclHeaderSize), binary.LittleEndian, aclEntry{aclUser, 7, stranger})
+	check.Must(t, err)
+	for size := range len(acl) {
+		if got := strangerIn(acl[:size], 0); got != "" {
+			t.Errorf("%d bytes: got the writer %q, want none", size, got)
+		}
+	}
+}
+
+func TestUnprivilegedProcessTrustsRootAndItself(t *testing.T) {
+	check.NeedRoot(t)
+	defer func() { check.Must(t, errors.Join(syscall.Seteuid(0), syscall.Setegid(0))) }()
+	check.Must(t, errors.Join(syscall.Setegid(stranger), syscall.Seteuid(stranger)))
+	for id, want := range map[uint32]bool{0: true, stranger: true, qemuUser: false} {
+		if isOwnUser(id) != want || isOwnGroup(id) != want {
+			t.Errorf("%d: got %t for the user and %t for the group, want %t", id, isOwnUser(id), isOwnGroup(id), want)
 		}
 	}
 }

@@ -17,6 +17,15 @@ import (
 
 const stranger = 65534
 
+// The zero entry has the descriptor 0. Code that uses it by mistake must not change the mode of the host's /dev/null.
+func TestMain(m *testing.M) {
+	var pipe [2]int
+	if err := errors.Join(unix.Pipe2(pipe[:], unix.O_CLOEXEC), unix.Dup3(pipe[0], 0, 0)); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
+
 // site returns a directory with root's and a stranger's files, directories and links.
 func site(t *testing.T) string {
 	t.Helper()

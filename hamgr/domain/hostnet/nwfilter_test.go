@@ -167,3 +167,28 @@ func TestLeasesAreGrantedAtTheNewTap(t *testing.T) {
 		t.Error("got no error for a missing tap")
 	}
 }
+
+func TestGuestWithoutLeasesNeedsNoTap(t *testing.T) {
+	check.Must(t, grantLeases(t.Context(), NIC{Tap: "gone", MAC: guestNIC.MAC, Snooped: true}, nil))
+}
+
+func TestLeasesWaitForAMutedTapAndLeaveNoSocket(t *testing.T) {
+	h, nic := newGuestHost(t), guestNIC
+	nic.Snooped = true
+	h.Must(input.Cut([]string{nic.Tap}))
+	sockets := func() int {
+		table, err := os.ReadFile("/proc/thread-self/net/packet")
+		h.Must(err)
+		return bytes.Count(table, []byte("\n"))
+	}
+	before := sockets()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	if err := grantLeases(ctx, nic, []apiv1.SourceAddress{leaseOf("10.0.0.1", math.MaxInt64)}); err == nil || ctx.Err() == nil {
+		t.Errorf("got %v and the context's error %v, want attempts until the context ends", err, ctx.Err())
+	}
+	if got := sockets(); got > before {
+		t.Errorf("got %d more packet sockets, want none", got-before)
+	}
+}

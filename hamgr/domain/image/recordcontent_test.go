@@ -503,3 +503,38 @@ func TestNewAddressesCanBeConfirmedWhileTheGuestRuns(t *testing.T) {
 		}
 	}
 }
+
+func TestExactCopyDoesNotUndoAnEarlierReplacement(t *testing.T) {
+	path := writtenAt(t, t.TempDir()+"/a.raw", shutdownTime)
+	for _, defined := range []string{path, writtenAt(t, path+".new", shutdownTime)} {
+		for _, replaced := range []bool{false, true} {
+			c := afterShutdown(t, "/own", path)
+			c.defined, c.record.Replaced, c.last.Generation = onVDA(defined), replaced, c.record.Generation+1
+			if got := c.recordWithLaterCopies(); got.Replaced != replaced || got.Disks["vda"].Path != defined {
+				t.Errorf("got %+v, want %s and replaced = %t", got, defined, replaced)
+			}
+		}
+	}
+}
+
+func TestMissingFileIsNoExactCopy(t *testing.T) {
+	path := writtenAt(t, t.TempDir()+"/a.raw", shutdownTime)
+	c := afterShutdown(t, "/own", path)
+	c.last.Generation = c.record.Generation + 1
+	if !c.isExactCopy(path, path) || c.isExactCopy(path, path+".missing") {
+		t.Error("want the image itself to be an exact copy, and a missing file to be none")
+	}
+}
+
+// The file below a bare mount point is older than the image, so it is its source rather than its copy.
+func TestSourceOfAnImageIsUnprovenDespiteItsContent(t *testing.T) {
+	path := writtenAt(t, t.TempDir()+"/disks/a.raw", shutdownTime)
+	c := afterShutdown(t, "/own", path)
+	c.running, c.last.Generation = c.defined, c.record.Generation+1
+	unmount(c, path)
+	id := c.record.Identities[path]
+	id.File.Born = time.Now().Add(time.Hour).UnixNano()
+	if c.record.Identities[path] = id; !c.runsFromUnprovenImage(nil) {
+		t.Error("got a proven image, want the other copies of the guest to be kept")
+	}
+}

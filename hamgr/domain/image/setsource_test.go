@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 
@@ -42,6 +43,7 @@ func cacheOf(file Image, cache, io string) string {
 func TestRawImageOfOddSizeUsesThePageCache(t *testing.T) {
 	odd, even := t.TempDir()+"/odd", t.TempDir()+"/even"
 	must(t, errors.Join(os.WriteFile(odd, make([]byte, 4096+512), 0o600), os.WriteFile(even, make([]byte, 4096), 0o600)))
+	t.Chdir(filepath.Dir(odd))
 	for _, c := range []struct{ path, format, cache, io, want string }{
 		{even, "raw", "writeback", "native", "none native"},
 		{even, "raw", "writethrough", "threads", "directsync threads"},
@@ -51,6 +53,7 @@ func TestRawImageOfOddSizeUsesThePageCache(t *testing.T) {
 		{odd, "raw", "writethrough", "threads", "writethrough threads"},
 		{odd, "qcow2", "none", "native", "none native"},
 		{odd + ".missing", "raw", "none", "native", "none native"},
+		{"odd", "raw", "none", "native", "none native"}, // Such a name is not that of a file.
 	} {
 		if got := cacheOf(Image{Path: c.path, Format: c.format}, c.cache, c.io); got != c.want {
 			t.Errorf("%+v: got %q", c, got)

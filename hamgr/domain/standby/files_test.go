@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -18,10 +19,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/safepath"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/qmptest"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 var qemuUser = asuser.User{UID: 64055, GID: 64056}
@@ -231,4 +235,119 @@ func TestFailoverDoesNotWaitForAStalledCheck(t *testing.T) {
 			t.Error("a check that has not returned counts as passed")
 		}
 	})
+}
+
+func TestLibvirtIsAskedOnlyAboutAGuestWithFiles(t *testing.T) {
+	h := testHost(t)
+	must(t, h.Close())
+	for elements, asks := range map[string]bool{"": false, "<os><nvram>" + t.TempDir() + "/VARS.fd</nvram></os>": true} {
+		def, err := guestxml.Parse(unprivilegedXML(elements))
+		must(t, err)
+		if err := checkFirmwarePaths(t.Context(), h, def); (err != nil) != asks {
+			t.Errorf("%q: got %v, want an error: %t", elements, err, asks)
+		}
+	}
+}
+
+func TestFileObstacleNeedsADefinitionOnlyWithDisks(t *testing.T) {
+	for _, disks := range []map[string]image.Image{nil, {"vda": {Path: "/missing"}}} {
+		if why, err := FileObstacle(t.Context(), testHost(t), Spec{XML: "<", Disks: disks}); why != "" || (err == nil) != (disks == nil) {
+			t.Errorf("%v: got %q (%v), want no obstacle, and an error only with disks", disks, why, err)
+		}
+	}
+}
+
+func TestGuestWithoutVariablesHasNoFileForThem(t *testing.T) {
+	if got := (guestFiles{}).withVariables(&libvirtxml.Domain{}); len(got.images) > 0 {
+		t.Errorf("got %+v, want no image", got)
+	}
+}
+
+func TestEachImageIsExaminedAndClosed(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // A finalizer would close the file.
+	dir := t.TempDir()
+	must(t, os.WriteFile(dir+"/first", nil, 0o600))
+	files := guestFiles{images: []image.Image{{Path: dir + "/first"}, {Path: dir + "/second"}}}
+	if why, err := files.obstacle(t.Context()); !strings.Contains(why, dir+"/second") || err != nil {
+		t.Errorf("got %q (%v), want the missing file", why, err)
+	}
+	if files.haveWriters(false) {
+		t.Error("a file that cannot be opened is known to have no writer")
+	}
+
+	descriptors, err := filepath.Glob("/proc/self/fd/*")
+	must(t, err)
+	for _, fd := range descriptors {
+		if path, _ := os.Readlink(fd); path == dir+"/first" {
+			t.Errorf("got the open file %s, want none", path)
+		}
+	}
+}
+
+func TestFileObstacleIsUnknownOnStalledStorage(t *testing.T) {
+	files := guestFiles{images: []image.Image{{Path: t.TempDir() + "/stalled"}}}
+	synctest.Test(t, func(t *testing.T) {
+		_, _ = storageid.Call(t.Context(), "the access to "+files.images[0].Path, func() (struct{}, error) {
+			return <-t.Context().Done(), nil
+		})
+		if why, err := files.obstacle(t.Context()); why != "" || !errors.Is(err, storageid.ErrStalled) {
+			t.Errorf("got %q (%v), want only ErrStalled", why, err)
+		}
+	})
+}
+
+func TestFailedQueryShowsNoLock(t *testing.T) {
+	closed, err := os.Open(t.TempDir())
+	must(t, errors.Join(err, closed.Close()))
+	if isLocked(closed, writesByte) {
+		t.Error("a file whose locks cannot be read counts as locked")
+	}
+}
+
+func TestImageIsReclaimedOnlyIfQEMUHasLostIt(t *testing.T) {
+	disk, want := pooledImage(t), asuser.User{UID: qemuUser.UID, GID: 65534}
+	must(t, os.Chown(disk.Path, want.UID, want.GID))
+	for _, owner := range []asuser.User{qemuUser, asuser.Self} {
+		guestFiles{owner: owner, images: []image.Image{disk}}.reclaim(t.Context())
+		if got := asuser.OwnerOf(disk.Path); got != want {
+			t.Errorf("QEMU runs as %v: got the owner %v, want %v", owner, got, want)
+		}
+	}
+}
+
+func TestTrialChecksWhereTheTPMStateGoes(t *testing.T) {
+	top := filepath.Dir(filepath.Dir(pooledImage(t).Path))
+	def, err := guestxml.Parse(unprivilegedXML("<devices><tpm><backend type='emulator'/></tpm></devices>"))
+	must(t, err)
+	def.UUID, err = filepath.Rel(guestxml.TPMDir, top+"/volume") // This puts the state into the test's directory.
+	must(t, errors.Join(err, checkFirmwarePaths(t.Context(), testHost(t), def)))
+
+	state := guestxml.TPMFile(guestxml.TPMDir, def)
+	must(t, errors.Join(os.Mkdir(filepath.Dir(state), 0o700), os.Symlink(top+"/"+pooledData, state), os.Lchown(state, 65534, 65534)))
+	if err := checkFirmwarePaths(t.Context(), testHost(t), def); !errors.Is(err, safepath.ErrPlanted) {
+		t.Errorf("got %v for a stranger's link, want ErrPlanted", err)
+	}
+
+	must(t, unix.Mount("tmpfs", "volume", "tmpfs", unix.MS_RDONLY, ""))
+	t.Cleanup(func() { must(t, unix.Unmount(top+"/volume", unix.MNT_DETACH)) })
+	if err := checkFirmwarePaths(t.Context(), testHost(t), def); !errors.Is(err, unix.EROFS) {
+		t.Errorf("got %v for a read-only mount, want EROFS", err)
+	}
+	t.Chdir("volume")
+	def.Devices = nil
+	must(t, checkFirmwarePaths(t.Context(), testHost(t), def))
+}
+
+func TestSearchForAnExistingDirectoryEndsAtTheRoot(t *testing.T) {
+	var got string
+	calls := 0
+	must(t, inject.Calls([]int32{unix.SYS_NEWFSTATAT}, func(inject.Notification) unix.Errno {
+		if calls++; calls > 10 {
+			return unix.EIO
+		}
+		return unix.ENOENT
+	}, func() { got = existingAbove("/a/b") }))
+	if got != "/" || calls > 10 {
+		t.Errorf("got %q after %d calls, want / after a few", got, calls)
+	}
 }

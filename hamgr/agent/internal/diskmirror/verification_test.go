@@ -2,11 +2,16 @@ package diskmirror
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
+	"os"
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -15,6 +20,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/qmp"
+	"github.com/hamgr/hamgr/qmp/qmptest"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 type emptyCluster struct{ node.Cluster }
@@ -148,5 +156,59 @@ func TestOnlyAnAnswerShowsThatBlocksCannotBeSaved(t *testing.T) {
 		if !errors.Is(err, cause) || isBeyondRepair(err) != want {
 			t.Errorf("got %v, want a replica beyond repair = %t", err, want)
 		}
+	}
+}
+
+// verifierWithAnswer returns a verifier whose backup host answers each request with err.
+func verifierWithAnswer(t *testing.T, err error) *Verifier {
+	n := &node.Node{Cluster: emptyCluster{}}
+	n.Host = func(core.Node) hosts.Host {
+		return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
+			return nil, err
+		}}
+	}
+	return &Verifier{lifetime: t.Context(), node: n}
+}
+
+func TestInterruptedRequestDoesNotShowThatBlocksCannotBeSaved(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	v := verifierWithAnswer(t, &apiv1.Error{Message: "context canceled"})
+	if err := v.saveBlocks(ctx, &verification{}, 0, []uint64{1}); err == nil || isBeyondRepair(err) {
+		t.Errorf("got %v, want an error that keeps the replica", err)
+	}
+}
+
+func TestOnlyTheStartOfAVerificationHasAFixedTimeLimit(t *testing.T) {
+	const slow = verifyStepTimeout * 2 / 3
+	for name, c := range map[string]struct {
+		delays map[string]time.Duration
+		want   error
+	}{
+		"before the exports are ready": {map[string]time.Duration{"getfd": slow, "nbd-server-start": slow}, errVerifyStalled},
+		"afterwards":                   {map[string]time.Duration{"getfd": slow, "query-block-exports": slow}, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			qemu := qmp.New(qmptest.NewMonitor(func(command string, _ json.RawMessage, _ []*os.File) (any, error) {
+				time.Sleep(c.delays[command])
+				return []any{}, nil
+			}))
+			m := &Mirror{exporting: new(sync.Mutex), monitor: func() *qmp.Client { return qemu }}
+			m.session.Info.Domain = &libvirtxml.Domain{}
+			v := verifierWithAnswer(t, nil)
+			defer v.runs.Close()
+
+			cause := make(chan error, 1)
+			_, err := v.runs.Start(t.Context(), jobs.Spec{}, apiv1.Verification{}, func(ctx context.Context, job *verifyJob) error {
+				err := v.compare(ctx, &verification{verifyJob: job, mirror: m})
+				cause <- context.Cause(ctx)
+				return err
+			})
+			check.Must(t, err)
+			time.Sleep(2 * verifyStepTimeout)
+			if got := check.Receive(t, cause, "the verification ends"); !errors.Is(got, c.want) {
+				t.Errorf("%s: got %v, want %v", name, got, c.want)
+			}
+		})
 	}
 }

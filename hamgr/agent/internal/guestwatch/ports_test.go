@@ -23,6 +23,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 	"github.com/hamgr/hamgr/test/netspace"
 )
 
@@ -275,6 +276,19 @@ func TestGuestIsPluggedIntoItsRecreatedBridge(t *testing.T) {
 		}
 		w.inspect = func(context.Context, string) (virt.Info, error) {
 			return virt.Info{NICs: []virt.NIC{{Tap: "vnet0", Bridge: "br1"}}}, nil
+		}
+	}
+}
+
+func TestUnreadableLeasesAreLogged(t *testing.T) {
+	for errno, warns := range map[unix.Errno]bool{unix.ENOENT: false, unix.EIO: true} {
+		var log strings.Builder
+		p := &Ports{log: slog.New(slog.NewTextHandler(&log, nil)), nics: []virt.NIC{{Snooped: true}}}
+		_ = time.Now().String() // This loads the time zone while files can be opened.
+		check.Must(t, inject.Calls([]int32{unix.SYS_OPENAT}, func(inject.Notification) unix.Errno { return errno },
+			func() { p.leases(core.Protection{}) }))
+		if strings.Contains(log.String(), "network filter") != warns {
+			t.Errorf("%v: got the log %q, want a warning: %t", errno, log.String(), warns)
 		}
 	}
 }

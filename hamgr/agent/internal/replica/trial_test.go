@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // pooledReplica returns a replica in restart mode whose image has an odd size, and its directory in a pool.
@@ -102,4 +103,33 @@ func TestFilesAreExaminedBetweenTrialBoots(t *testing.T) {
 	if why, err := r.fileObstacle(t.Context()); why != "" || err != nil {
 		t.Errorf("got %q (%v), want the standby's answer", why, err)
 	}
+}
+
+func TestTrialBootSparesFailedStorage(t *testing.T) {
+	c, r, _ := pooledReplica(t)
+	c.TryBoot = func(context.Context, *virt.Host, standby.Spec) error { return errors.New("it has been tried") }
+	c.node.Storage.NoteFailure(c.node.DiskDir, "worn out")
+	for _, previous := range []error{nil, errors.New("br1 is missing")} {
+		r.bootErr = previous
+		if err := r.checkBootable(t.Context()); !errors.Is(err, previous) {
+			t.Errorf("got %v, want the previous result, %v", err, previous)
+		}
+	}
+}
+
+func TestImageOutsideAPoolHasNoStandInThere(t *testing.T) {
+	_, r, pool := pooledReplica(t)
+	if got := poolsOf(r.diskDir(), []wire.Disk{{Target: "vda"}, {Target: "vdb"}}); len(got) != 1 || got["vda"] != pool {
+		t.Errorf("got %v, want only vda in %s", got, pool)
+	}
+}
+
+func TestExaminedReplicaCanBeReleased(t *testing.T) {
+	c, r, _ := pooledReplica(t)
+	enlist(r)
+	_, err := c.ReplicaObstacle(t.Context(), "g1", r.hello.Generation)
+	must(t, err)
+	unused := make(chan struct{})
+	go func() { r.users.Wait(); close(unused) }()
+	check.Receive(t, unused, "the replica has no users")
 }

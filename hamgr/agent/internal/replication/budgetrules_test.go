@@ -39,6 +39,11 @@ func TestLongestEpochThatTheBudgetAllows(t *testing.T) {
 		"in a probe":                  {flowControl{probing: true}, nearBudget, 100 * ms, 398 * ms},
 		"in a probe, after more":      {flowControl{probing: true, changed: [3]float64{2: 10 * ruleBudget / 2}}, nearBudget, 100 * ms, 199 * ms},
 		"throttled by the link":       {flowControl{slice: 100 * ms}, nearBudget, 100 * ms, 0},
+		"throttled and beyond it":     {flowControl{slice: 100 * ms, previous: beyondBudget}, beyondBudget, time.Second, 250 * ms},
+		"throttled after an excess":   {flowControl{slice: 100 * ms, exceeded: true, longest: 40 * ms}, nearBudget, 100 * ms, 50 * ms},
+		"far below in a probe":        {flowControl{probing: true}, farBelow, 100 * ms, 0},
+		"far below, long after":       {flowControl{exceeded: true, longest: 800 * ms}, farBelow, 100 * ms, 0},
+		"a probe after an excess":     {flowControl{probing: true, exceeded: true, longest: 800 * ms}, farBelow, 100 * ms, 796 * ms},
 		"steadily beyond it":          {flowControl{previous: beyondBudget}, beyondBudget, time.Second, 250 * ms},
 		"suddenly beyond it":          {flowControl{}, beyondBudget, time.Second, 10 * ms},
 		"near it after an excess":     {flowControl{exceeded: true, longest: 40 * ms}, nearBudget, 100 * ms, 50 * ms},
@@ -210,5 +215,33 @@ func TestCopiesBeyondTheirBudgetAreReported(t *testing.T) {
 				t.Errorf("got the problem %q and the reports %v, want %q and %v", got, f.cluster.reported, c.problem, c.reported)
 			}
 		})
+	}
+}
+
+func TestOnlyAPauseOrAnExcessEndsACalmPeriod(t *testing.T) {
+	const ran = 10 * time.Millisecond
+	now := time.Unix(1e9, 0)
+	for name, c := range map[string]struct {
+		bytes                int
+		held, calm, exceeded bool
+	}{
+		"neither":   {bytes: nearBudget, calm: true},
+		"a pause":   {bytes: nearBudget, held: true},
+		"an excess": {bytes: beyondBudget, exceeded: true},
+	} {
+		f := flowControl{budget: ruleBudget, paused: now.Add(-probeInterval - 1)}
+		if f.committed(now, c.bytes, ran, ran, c.held); f.calm != c.calm || f.exceeded != c.exceeded {
+			t.Errorf("%s: got calm = %t and exceeded = %t, want %t and %t", name, f.calm, f.exceeded, c.calm, c.exceeded)
+		}
+	}
+}
+
+func TestRatesOfTheLastCheckpointsAreKept(t *testing.T) {
+	var f flowControl
+	for _, bytes := range []int{100, 200, 300, 400} {
+		f.committed(time.Unix(1e9, 0), bytes, time.Second/2, time.Millisecond, false)
+	}
+	if want := [...]float64{800, 600, 400}; f.changed != want {
+		t.Errorf("got %v, want %v", f.changed, want)
 	}
 }
