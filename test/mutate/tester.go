@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -118,6 +119,7 @@ func (t *tester) test(ctx context.Context, pkg string) error {
 // execute runs a command, and kills its process group when ctx ends.
 func (t *tester) execute(ctx context.Context, dir string, args ...string) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.Stdin = strings.NewReader("") // Mutated code may change descriptor 0, which would be the machine's /dev/null.
 	cmd.Dir = dir
 	cmd.Env = append(cmd.Environ(), "TMPDIR="+t.dir, "RAPID_NOFAILFILE=true")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
