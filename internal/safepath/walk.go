@@ -129,7 +129,7 @@ func (w *walker) create(dir entry, name string, perm uint32) (entry, error) {
 	}
 	e, err := w.step(dir, name)
 	if search := perm & 0o111; err == nil && refused == nil && e.stat.Mode&search != search {
-		_ = unix.Chmod(e.pinned(), e.stat.Mode&0o777|search) // Some file systems have no modes.
+		_ = unix.Chmod(e.pinned(), e.stat.Mode&0o7777|search) // Some file systems have no modes.
 	}
 	return e, err
 }
