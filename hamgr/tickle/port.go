@@ -34,10 +34,15 @@ type Port struct {
 	tap    *net.Interface
 	bridge string
 
-	used   map[netip.Addr]bool // the addresses that the guest has sent from since it booted
-	sender io.WriteCloser      // exists only while connections are being tickled
-	busy   bool                // the sender was used since the last Read
-	sent   bool                // the sockets may capture tickle ACKs
+	*addresses
+	sender io.WriteCloser // exists only while connections are being tickled
+	busy   bool           // the sender was used since the last Read
+	sent   bool           // the sockets may capture tickle ACKs
+}
+
+// addresses is a type of its own, so that Port stays comparable.
+type addresses struct {
+	used map[netip.Addr]bool // those that the guest has sent from since it booted
 }
 
 // Open starts watching a tap. Tickle ACKs enter at that tap, as if the guest had sent them. If bridge is empty, none
@@ -47,7 +52,7 @@ func Open(tap, bridge string) (*Port, error) {
 	if err != nil {
 		return nil, fmt.Errorf("tickle: look up %s: %w", tap, err)
 	}
-	p := &Port{tap: link, bridge: bridge, used: map[netip.Addr]bool{}}
+	p := &Port{tap: link, bridge: bridge, addresses: &addresses{used: map[netip.Addr]bool{}}}
 	if p.samples, err = listen(link, ack, sampleBuffer); err != nil {
 		return nil, fmt.Errorf("tickle: listen on %s: %w", tap, err)
 	}
