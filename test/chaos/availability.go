@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -38,12 +39,13 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 	if slices.Equal(kinds, []availability.Kind{availability.DaemonDown}) { // The wait ends when the daemon is back.
 		limit.Silence = min(limit.Silence, active[0].length()+availability.For(mode, availability.ProcessFails).Silence)
 	}
-	excused := f.boots(from)
+	watched := period{from, f.watchedUntil}
+	excused := append(f.boots(from), f.guestDelays(watched)...)
 	limit.Silence *= time.Duration(slowdown)
 	if limit.PlusDuration {
 		excused = append(excused, active...)
 	}
-	longest, when := silence(f.asks, period{from, f.watchedUntil}, excused)
+	longest, when := silence(f.asks, watched, excused)
 	outcome := availability.Outcome{
 		Mode:       mode,
 		Silence:    longest,
@@ -55,6 +57,21 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 		f.disturbed("%v (the longest silence was from %s to %s)", err,
 			when.from.Format(time.StampMilli), when.until.Format(time.StampMilli))
 	}
+}
+
+// guestDelays returns the parts of the silences in which the guest was reachable, but too slow to respond. It also
+// describes them for the report.
+func (f *fate) guestDelays(watched period) (periods []period) {
+	for _, gap := range gaps(f.asks, watched) {
+		if gap.length() <= availability.Gap {
+			continue
+		}
+		if d := f.evidence.Delay(gap.from, gap.until); d.Excused() > 0 {
+			periods = append(periods, period{d.From, d.From.Add(d.Excused())})
+			f.Delays = append(f.Delays, fmt.Sprintf("was silent for %d ms: %s", gap.length().Milliseconds(), d.Describe(gap.from)))
+		}
+	}
+	return periods
 }
 
 // affectedBy returns the kinds and periods of the faults that could affect the guest. A fault on all hosts has one kind.

@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/internal/catalogue"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/commit/load"
+	"github.com/hamgr/hamgr/test/internal/slowguest"
 )
 
 const (
@@ -69,6 +70,8 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	if err := w.fillHosts(ctx); err != nil {
 		return v, err
 	}
+	stopSampling := slowguest.Watch(ctx, w.hosts(), w.guestNames(), w.PathOn)
+	defer stopSampling()
 	v.injected = time.Now()
 	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprintf("run%d", n), allowance: w.large.Allowance()}
 	in.departures = v.Departures
@@ -110,7 +113,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	if errors.Join(why...) == nil {
 		w.awaitRepair(ctx, &v)
 	}
-	return v, w.judge(&v, why)
+	return v, w.judge(&v, why, stopSampling())
 }
 
 // again waits until all guests have recovered from the faults, and checks their writes.
@@ -302,7 +305,7 @@ func protected(ctx context.Context, now func() (standing, error), every time.Dur
 }
 
 // judge fills in a verdict. why is what kept each guest from being well again.
-func (w *world) judge(v *verdict, why []error) error {
+func (w *world) judge(v *verdict, why []error, vCPUs map[string][]slowguest.Sample) error {
 	events, err := w.Traces()
 	if err != nil {
 		return err
@@ -324,6 +327,10 @@ func (w *world) judge(v *verdict, why []error) error {
 			}
 		}
 		v.deaf = g.judge(f, v.from, events, flows[i], why[i]) || v.deaf
+		// Incomplete frames excuse nothing, and neither do those from a time in which a clock was set.
+		if frames, macs, err := g.Frames(v.from); err == nil && !f.jumped() {
+			f.evidence = slowguest.Evidence{MACs: macs, Frames: frames, Samples: vCPUs[g.Name]}
+		}
 		f.checkAvailability(g.mode(), v.Faults, v.injected, w.slowdown())
 		if g.twin != nil {
 			f.compareWithTwin(g.mode(), w.setup, v, g.twin.stop())

@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/test/commit"
 	"github.com/hamgr/hamgr/test/commit/load"
 	"github.com/hamgr/hamgr/test/guest/client"
+	"github.com/hamgr/hamgr/test/internal/slowguest"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -51,6 +52,9 @@ type fate struct {
 	harmless      int       // how many of the violations have left the guest undamaged
 	watchedUntil  time.Time // the end of the availability check
 	bootedByFault bool      // Booted at that time
+
+	Delays   []string           `json:"guest_delays,omitempty"` // the silences that the guest has caused in part
+	evidence slowguest.Evidence // for Delays
 
 	Twin *twinReport `json:"twin,omitempty"` // nil if it had none
 
@@ -236,6 +240,9 @@ func (v *verdict) line() string {
 	for _, f := range v.Guests {
 		if f.Twin != nil {
 			ends = append(ends, f.Guest+" "+f.Twin.String())
+		}
+		for _, delay := range f.Delays {
+			ends = append(ends, f.Guest+" "+delay)
 		}
 	}
 	for _, d := range v.Departures {

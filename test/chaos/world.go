@@ -147,6 +147,13 @@ func (w *world) setWrites(ctx context.Context, address string, perSecond int) er
 
 func (w *world) hosts() []string { return w.Nodes() }
 
+func (w *world) guestNames() (names []string) {
+	for _, g := range w.guests {
+		names = append(names, g.Name)
+	}
+	return names
+}
+
 func (w *world) run(ctx context.Context, host, script string) (string, error) {
 	return w.Feed(ctx, host, script)
 }

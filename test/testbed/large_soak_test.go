@@ -15,7 +15,9 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/config"
 	poll "github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/test/commit"
 	"github.com/hamgr/hamgr/test/internal/large"
+	"github.com/hamgr/hamgr/test/internal/slowguest"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -78,7 +80,7 @@ func largeOptions(t *testing.T) Options {
 
 type largeLimits struct {
 	rest      time.Duration // after each step
-	wait      time.Duration // for each response
+	wait      time.Duration // for each response, without the time that the guest itself needs
 	minSync   time.Duration // A faster sync was not slowed.
 	extraSync time.Duration // is added to the usual limit of a sync
 }
@@ -93,17 +95,33 @@ func exerciseLarge(t *testing.T, b *Bed, size large.Size, limits largeLimits) {
 	before, err := b.Footprints() // A daemon that has only just started may not have its sockets for each peer yet.
 	must(t, err)
 	g.SyncLimit += limits.extraSync
+	recorder := recordFrames(t, b)
+	defer recorder.Close()
 	measure := func(name string, run func(context.Context) (Step, error)) (Step, bool) {
-		endControl := watchMachine(ctx)
+		began, endControl := time.Now(), watchMachine(ctx)
+		stopSampling := slowguest.Watch(ctx, b.hosts, []string{"g1"}, b.PathOn)
 		s, err := run(ctx)
+		vCPU := stopSampling()["g1"]
 		t.Logf("%s: the machine itself stalled for up to %v", name, endControl().Round(time.Millisecond))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			return s, false
 		}
 		t.Logf("%s: %v, longest wait %v", name, s.Took.Round(time.Second), s.LongestWait.Round(time.Millisecond))
-		if s.LongestWait > limits.wait {
-			t.Errorf("%s: the client waited %v, want at most %v", name, s.LongestWait, limits.wait)
+		for _, request := range g.client.Samples() {
+			answered := request.Sent.Add(request.Latency)
+			if !answered.After(began) || request.Latency < min(s.LongestWait, limits.wait) {
+				continue
+			}
+			frames, err := recorder.Frames(request.Sent.Add(-answerLimit))
+			must(t, err)
+			d := slowguest.Evidence{MACs: []string{G1(0).MAC}, Frames: frames, Samples: vCPU}.Delay(request.Sent, answered)
+			t.Logf("%s: the request of %s took %d ms: %s",
+				name, request.Sent.Format(time.StampMilli), request.Latency.Milliseconds(), d.Describe(request.Sent))
+			if request.Latency-d.Excused() > limits.wait {
+				t.Errorf("%s: the client waited %v, of which the guest caused %v, want at most %v for the rest",
+					name, request.Latency, d.Excused(), limits.wait)
+			}
 		}
 		return s, true
 	}
@@ -123,12 +141,27 @@ func exerciseLarge(t *testing.T, b *Bed, size large.Size, limits largeLimits) {
 			break
 		}
 	}
+	events, err := b.Events(ctx, "h3")
+	must(t, err)
+	for _, e := range events {
+		t.Logf("%s %s: %s", e.Time.Local().Format(time.StampMilli), e.Kind, e.Cause)
+	}
 	must(t, g.Unprotect(ctx))
 	must(t, g.Finish(ctx))
 	must(t, b.VerifyLarge(ctx, guestAddr, size))
 	after, err := b.AwaitFootprints(ctx, before)
 	t.Logf("the daemons held %v, and now hold %v", before, after)
 	must(t, err)
+}
+
+// recordFrames records what guests send to their taps, and what leaves each host.
+func recordFrames(t *testing.T, b *Bed) *commit.Recorder {
+	recorder := commit.NewRecorder()
+	for _, name := range b.hosts {
+		must(t, recorder.Inside(name, b.Host(name).Pid()))
+		must(t, recorder.Outside(name, b.Switch().Pid(), b.Host(name).Port("guest")))
+	}
+	return recorder
 }
 
 // watchMachine is the control for a client's waits. The function that it returns reports the longest delay of a timer

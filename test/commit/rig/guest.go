@@ -129,6 +129,12 @@ func (g *Guest) check(from, caught time.Time) (commit.Report, error) {
 	return commit.Check(frames, events, o), nil
 }
 
+// Frames returns the recorded frames from shortly before an instant on, and the guest's MAC addresses.
+func (g *Guest) Frames(from time.Time) (frames []commit.Frame, macs []string, err error) {
+	frames, err = g.frames(from)
+	return frames, g.macs(), err
+}
+
 // frames are those that a check from an instant on needs. The other guests' are not among them: their
 // ledgers say other things.
 func (g *Guest) frames(from time.Time) ([]commit.Frame, error) {
