@@ -1,14 +1,18 @@
 package main
 
 import (
+	"encoding/hex"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/catalogue"
+	"github.com/hamgr/hamgr/test/commit"
 	"github.com/hamgr/hamgr/test/commit/load"
 	"github.com/hamgr/hamgr/test/internal/availability"
+	"github.com/hamgr/hamgr/test/internal/slowguest"
 )
 
 func TestEveryFaultDeclaresItsLimits(t *testing.T) {
@@ -65,6 +69,47 @@ func TestCheckAvailability(t *testing.T) {
 		f.checkAvailability(c.mode, []done{did(t, c.fault, c.host, 0, 10_000)}, at(0), 1)
 		if f.bad() != (c.want != "") || !strings.Contains(f.end(), c.want) {
 			t.Errorf("%+v: got the verdict %q, want %q", c, f.end(), c.want)
+		}
+	}
+}
+
+// The primary loses power, the guest's vCPU waits for a core 80% of the time, and the limit is 3 s.
+func TestStarvedGuestDoesNotExcuseSlowHamgr(t *testing.T) {
+	const ethernet = "525400000002" + "525400000001"
+	arpReply, err := hex.DecodeString(ethernet + "0806" + "0001080006040002" + strings.Repeat("00", 20))
+	must(t, err)
+	response, err := hex.DecodeString(ethernet + "0800" + "4500001d00000000401100000a0000010a000002" + "1b589c4000090000" + "31")
+	must(t, err)
+	var samples []slowguest.Sample
+	for ms := 0; ms <= 5000; ms += 100 {
+		samples = append(samples, slowguest.Sample{Time: at(ms), Host: "h2", Thread: "1", Waited: time.Duration(ms) * 800 * time.Microsecond})
+	}
+
+	for name, c := range map[string]struct {
+		reachable, responded, answered int // when the ARP reply left, and when the response was on the tap and at the client
+		counted                        float64
+		fails                          bool
+	}{
+		"the guest is slow":        {500, 5000, 5000, 1400, false},
+		"hamgr resumes it late":    {3100, 5000, 5000, 3480, true},
+		"hamgr holds its response": {500, 1500, 5000, 4200, true},
+		"the silence is short":     {100, 900, 900, 900, false},
+	} {
+		f := fate{Guest: "g1", asks: []load.Exchange{udp(0, c.answered)}, watchedUntil: at(100_000)}
+		f.story = []standing{{at(-1000), "h1", "h2", core.Protected, 2}}
+		f.evidence = slowguest.Evidence{MACs: []string{"52:54:00:00:00:01"}, Samples: samples, Frames: []commit.Frame{
+			{Time: at(c.reachable), Host: "h2", Device: "vnet0", Data: arpReply},
+			{Time: at(c.reachable), Host: "h2", Data: arpReply},
+			{Time: at(c.responded), Host: "h2", Device: "vnet0", Data: response},
+			{Time: at(c.answered), Host: "h2", Data: response},
+		}}
+		f.checkAvailability(core.Buffer, []done{did(t, "power-off", "h1", 0, 10_000)}, at(0), 1)
+		if f.bad() != c.fails || f.SilenceMS != c.counted {
+			t.Errorf("%s: %v ms count, with the verdict %q; want %v ms, and a failure: %v", name, f.SilenceMS, f.end(), c.counted, c.fails)
+		}
+		line := (&verdict{Guests: []*fate{&f}}).line()
+		if want := c.counted < float64(c.answered); strings.Contains(line, "g1 was silent for 5000 ms") != want {
+			t.Errorf("%s: got the line %q, want it to describe the guest's delay: %v", name, line, want)
 		}
 	}
 }
