@@ -5,17 +5,9 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/cluster/lead"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
-)
-
-const (
-	// commitSpreadTime is how long Raft may take to tell the followers that its last entry is committed.
-	commitSpreadTime = 150 * time.Millisecond
-	// resignTimeout limits Resign.
-	resignTimeout = time.Second
-	// successorTimeout limits AwaitSuccessor. It allows for the replacement of all managers, one after the other.
-	successorTimeout = 10 * time.Second
 )
 
 // awaitStop waits until request or running ends, and returns the cause of request. A witness resigns in between. A host
@@ -35,36 +27,28 @@ func (n *Node) awaitStop(running, request context.Context) error {
 
 // Resign passes the leadership on before the daemon stops, if this node has it. Otherwise the other hosts' leases would
 // expire during the election.
-func (n *Node) Resign(ctx context.Context) error {
-	if !n.cluster.IsLeader() {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, resignTimeout)
-	defer cancel()
-	if err := wait.Sleep(ctx, commitSpreadTime); err != nil { // There may be no successor to tell them.
-		return err
-	}
-	s, peers := n.State(), n.detector.Status()
-	for _, name := range s.Voters() {
-		stays := name != n.Config.Node && !s.Nodes[name].Restarting && !s.Nodes[name].Leaving
-		if stays && peers[name].State == detector.Alive && s.StoresLog(name) {
-			return n.cluster.HandOver(ctx, name)
-		}
-	}
-	return nil
-}
+func (n *Node) Resign(ctx context.Context) error { return lead.Resign(&departure{n, ctx}) }
 
 // AwaitSuccessor waits while this host is drained or shutting down, and the leader is replacing such managers.
 func (n *Node) AwaitSuccessor(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+	return lead.AwaitSuccessor(&departure{n, ctx})
+}
+
+// departure implements lead.Departure for one call.
+type departure struct {
+	*Node
+	ctx context.Context
+}
+
+func (d *departure) IsLeader() bool                        { return d.cluster.IsLeader() }
+func (d *departure) View() core.View                       { return d.view() }
+func (d *departure) Peers() map[string]detector.PeerStatus { return d.detector.Status() }
+func (d *departure) Sleep(length time.Duration) error      { return wait.Sleep(d.ctx, length) }
+func (d *departure) HandOver(to string) error              { return d.cluster.HandOver(d.ctx, to) }
+
+func (d *departure) Within(limit time.Duration, step func() error) error {
+	ctx, cancel := context.WithTimeout(d.ctx, limit)
 	defer cancel()
-	for {
-		// This comes first, because the host's own drain may just have been committed.
-		if err := wait.Sleep(ctx, commitSpreadTime); err != nil {
-			return err
-		}
-		if !core.AwaitsVoteChange(n.State(), n.view()) {
-			return nil
-		}
-	}
+	d.ctx = ctx
+	return step()
 }
