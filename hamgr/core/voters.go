@@ -38,10 +38,14 @@ func (d *decider) managers() {
 	}
 }
 
-// ManagersWanted returns the number of managers that the cluster aims for.
+// ManagersWanted returns the number of managers that the cluster aims for. Two hosts without a witness have one,
+// because with two the failure of either host would end the quorum.
 func (s State) ManagersWanted() int {
-	if len(s.Hosts()) >= largeClusterHosts {
+	switch hosts := len(s.Hosts()); {
+	case hosts >= largeClusterHosts:
 		return largeClusterManagers
+	case hosts == 2 && len(s.Nodes) == 2:
+		return 1
 	}
 	return defaultManagers
 }

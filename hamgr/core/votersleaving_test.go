@@ -143,6 +143,38 @@ func TestManagerThatIsOnlyLateKeepsItsVoteDuringAShutdown(t *testing.T) {
 	}
 }
 
+// The only manager of two hosts begins to hand its vote over, but its daemon restarts before it has lost that vote. Two
+// managers are worse than one, because the failure of either host then blocks the output of all guests.
+func TestInterruptedHandoverLeavesTwoHostsWithOneManager(t *testing.T) {
+	s := newVotingSite(2, "h1")
+	s.leave("h1")
+	if s.step(); len(s.Managers) != 2 {
+		t.Fatalf("got the managers %v, want the handover to begin", s.Voters())
+	}
+
+	s.change("h1", func(n *Node) { n.Leaving = false }) // Its next daemon has registered.
+	for range 3 {
+		s.step()
+	}
+	if got := s.Voters(); !slices.Equal(got, []string{"h1"}) {
+		t.Errorf("got the managers %v, want only h1", got)
+	}
+}
+
+func TestNumberOfManagersWanted(t *testing.T) {
+	for _, c := range []struct {
+		nodes     int
+		witnesses string
+		want      int
+	}{{2, "", 1}, {2, "h2", 3}, {3, "h3", 3}, {3, "", 3}, {7, "h7", 3}, {7, "", 5}} {
+		s := newVotingSite(c.nodes, "h1")
+		s.change(c.witnesses, func(n *Node) { n.Witness = true })
+		if got := s.ManagersWanted(); got != c.want {
+			t.Errorf("%d nodes with the witnesses %q: got %d, want %d", c.nodes, c.witnesses, got, c.want)
+		}
+	}
+}
+
 func TestVoteChangesNameTheShutdown(t *testing.T) {
 	s := newVotingSite(4, "h1 h2 h3")
 	s.leave("h2")
