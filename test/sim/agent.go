@@ -55,7 +55,7 @@ func (a *agent) recover() {
 func (p *process) register() {
 	p.registering = true
 	c := core.Command{Kind: core.RegisterNode, Node: &core.Node{
-		Name: p.name, ID: p.name, Addr: p.name, RunID: p.boot, Started: p.incarnation}}
+		Name: p.name, ID: p.name, Addr: p.name, RunID: p.boot, Started: p.incarnation, Witness: p.isWitness()}}
 	p.propose(c, func(outcome) {
 		p.asked, p.registering = true, false
 		p.timer(registerAgain, p.stayRegistered)

@@ -60,7 +60,7 @@ func TestTimedFaultsBeginAfterALostReport(t *testing.T) {
 
 // With this seed, the leader hears the new daemon before the other managers have withdrawn their suspicions.
 func TestDaemonThatReturnsCausesNoReboot(t *testing.T) {
-	s := Draw(5000855)
+	s := drawTimed(5000855)
 	if v, stats := NewWorld(nil).Run(s, NoMutant); v != nil || stats.Faults[KillHamgr] != 1 {
 		t.Errorf("got %v, want a harmless crash of the daemon:\n%s", v, story(s, NoMutant))
 	}

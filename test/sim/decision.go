@@ -14,6 +14,7 @@ func (w *World) checkDecision(before, now *state) {
 	if now.err != nil {
 		return
 	}
+	w.countHandover(before, now)
 	if now.order.Kind != "" {
 		w.checkState(now)
 	}

@@ -11,6 +11,11 @@
 // found means something. What two or three faults close together are needed for,
 // drawTakeover draws.
 //
+// Every seventh seed shuts down one, several or all hosts cleanly (shutdown.go), also with other faults, an older
+// daemon, only two hosts or a witness. Any majority of the managers must start the site again, and it must end with as
+// many managers as it had. Without other faults, no host may wait in vain for the handover of votes, and the hosts that
+// stay must keep a quorum. The following shares are those of the remaining seeds.
+//
 // Every tenth seed changes the managers while hosts are away (membership.go). All runs check that a live majority
 // elects a leader, and that every live host rejoins.
 //
@@ -49,7 +54,9 @@
 // # What is real
 //
 //	hamgr/core            Apply, Decide, State.LogEntry
-//	hamgr/cluster/lead    when a manager stands for election, grants leases, proposes, lets another one lead
+//	hamgr/cluster/lead    when a manager stands for election, grants leases, proposes, lets another one lead,
+//	                      and may stop
+//	hamgr/apiv1           when a host that is shutting down is empty
 //	detector/judge        who is alive
 //	detector/lease        until when a host may emit what nothing holds
 //	hamgr/agent/protocol  what the two hosts of a protection do, and in which order

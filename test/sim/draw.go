@@ -10,6 +10,9 @@ import (
 
 // Draw is the schedule of a seed.
 func Draw(seed uint64) Schedule {
+	if seed%shutdownEvery == shutdownEvery-1 {
+		return drawShutdown(seed)
+	}
 	if seed%membershipEvery == membershipEvery-1 {
 		return drawMembership(seed).withImpairments()
 	}

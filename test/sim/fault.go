@@ -57,6 +57,7 @@ var faults = []struct {
 	{LibvirtDies, 0, 9 * time.Second, "libvirt on HOST is dead"},
 	{LibvirtHangs, 0, 9 * time.Second, "libvirt on HOST hangs"},
 	{RestartHamgr, 0, 900 * time.Millisecond, "operator: restarts hamgr on HOST, which is down"},
+	{HostShutdown, 0, 0, "HOST shuts down"},
 	{DeadDisk, 0, 0, "the guests' disk on HOST is dead"},
 	{BrokenCable, 0, 0, "the guests' cable of HOST is broken"},
 	{SlowDisk, 0, 0, "the guests' disk on HOST is slow"},
@@ -177,6 +178,11 @@ func (w *World) inflict(f Fault, a *active) bool {
 			return false
 		}
 		h.proc.restart(f.For)
+	case HostShutdown:
+		if h.proc == nil || h.still > 0 || h.proc.leaves {
+			return false
+		}
+		h.proc.shutDownHost(f.Takes)
 	case SlowFlush, SlowResume, LibvirtDies, LibvirtHangs: // See host.suffers.
 	case PowerOff:
 		if !h.up {
@@ -254,6 +260,10 @@ func (w *World) cut(a *active, k FaultKind, by int) {
 }
 
 func (w *World) ends(i int) {
+	if w.awaitsShutdown(i) {
+		w.after(shutdownPoll, event{kind: faultOff, arg: uint32(i)})
+		return
+	}
 	if uint32(i) == allFaults {
 		w.outlast()
 		return
@@ -273,7 +283,7 @@ func (w *World) ends(i int) {
 		w.vms[f.VM].start()
 	case KillHamgr, StopHamgr, Release:
 		h.startHamgr()
-	case PowerOff:
+	case PowerOff, HostShutdown:
 		h.powerOn()
 		if !w.schedule.Timed { // It may return in the middle of the first election, which no real host could.
 			w.stopWatching()

@@ -17,6 +17,8 @@ type host struct {
 	up    bool
 	boots int
 
+	halts time.Duration // when its last clean shutdown switches it off
+
 	rate float64       // its seconds in one of the world's
 	wall time.Duration // by how much its wall clock is ahead of its monotonic one
 
@@ -57,6 +59,7 @@ type process struct {
 	caughtUp    bool          // its own registration has come back to it
 	registering bool          // it is telling the cluster that it is here
 	asked       bool          // it has done so
+	leaves      bool          // its host is shutting down
 
 	table    *judge.Table
 	holder   *lease.Holder
@@ -155,6 +158,7 @@ func (h *host) hamgrDies(power bool) {
 	if p == nil {
 		return
 	}
+	h.countInterruption()
 	p.killTasks()
 	h.proc, h.queued = nil, h.queued[:0]
 	h.standbysDie(p)

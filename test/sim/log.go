@@ -96,7 +96,7 @@ func (w *World) firstLog() []entry {
 	for _, h := range w.hosts {
 		add(&order{Command: core.Command{Kind: core.RegisterNode, Node: &core.Node{
 			Name: h.name, ID: h.name, Addr: h.name, RunID: w.runID("1"), Started: firstIncarnation,
-			Witness: h.id+1 == w.schedule.Witness}}})
+			Witness: h.isWitness()}}})
 	}
 	if w.schedule.Chosen {
 		add(&order{Command: core.Command{Kind: core.ManagersAuto}})
@@ -142,6 +142,9 @@ func (w *World) describe(s *state) string {
 	case core.RegisterNode:
 		return fmt.Sprintf("agreed: %s is here again", o.Node.Name)
 	case core.Drain, core.Undrain:
+		if o.Node.Leaving {
+			return fmt.Sprintf("agreed: %s is shutting down", o.Node.Name)
+		}
 		return fmt.Sprintf("agreed: %s %s", o.Kind, o.Node.Name)
 	}
 	if o.Cause != "" {

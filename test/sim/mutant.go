@@ -41,7 +41,8 @@ const (
 	FormerManagers         Mutant = "former-managers"           // a lease is by the word of those who were managers first
 	GrantsOfFormerManagers Mutant = "grants-of-former-managers" // a grant does not tell of a change of the managers
 
-	VotesForKnownVoters Mutant = "votes-for-known-voters" // the voting rule of hashicorp/raft, unchanged
+	VotesForKnownVoters   Mutant = "votes-for-known-voters"  // the voting rule of hashicorp/raft, unchanged
+	StopsWithoutSuccessor Mutant = "stops-without-successor" // a host that shuts down does not wait for the handover of votes
 
 	// These lose nothing, so only the availability check can find them.
 	OneWayHeartbeats   Mutant = "one-way-heartbeats"   // a firewall never considers heartbeats established
@@ -62,7 +63,7 @@ const (
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
-	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm, NoDetour, ConfirmsWithoutLibvirt}
+	ConsentIgnored, RunsUnconfirmed, ConfirmsUnflushed, SymptomsHarm, NoDetour, ConfirmsWithoutLibvirt, StopsWithoutSuccessor}
 
 // asLeaderSees returns the state on which a leader decides, or what a mutant makes of it.
 func (w *World) asLeaderSees(agreed *core.State, now time.Time) *core.State {

@@ -22,20 +22,28 @@ func (w *World) beginOutage() {
 // tolerates reports whether a majority of the managers is up without some hosts. Raft uses a membership as soon as it
 // is in a log, so this must also hold for memberships that are not committed.
 func (w *World) tolerates(down hostSet) bool {
-	committed := w.ledger.newest()
-	memberships := []hostSet{committed.managers}
-	for id, h := range w.hosts {
-		for i, e := range h.disk.log {
-			agreed := i < committed.index && w.ledger.chain[i+1].order == e.order
-			if e.order.managers != 0 && !agreed {
-				memberships = append(memberships, e.order.managers)
-				// The model lacks blocksElection, which hamgr/cluster tests with the real library. Without it, a host
-				// that has its own demotion may neither vote nor stand.
-				down |= 1 << id &^ e.order.managers
-			}
+	memberships := []hostSet{w.ledger.newest().managers}
+	for _, h := range w.hosts {
+		for _, m := range h.undecidedManagers() {
+			memberships = append(memberships, m)
+			// The model lacks blocksElection, which hamgr/cluster tests with the real library. Without it, a host
+			// that has its own demotion may neither vote nor stand.
+			down |= 1 << h.id &^ m
 		}
 	}
 	return !slices.ContainsFunc(memberships, func(m hostSet) bool { return (m &^ down).count() <= m.count()/2 })
+}
+
+// undecidedManagers returns the memberships that are in the host's log, but are not committed.
+func (h *host) undecidedManagers() (all []hostSet) {
+	chain := h.w.ledger.chain
+	for i, e := range h.disk.log {
+		agreed := i+1 < len(chain) && chain[i+1].order == e.order
+		if e.order.managers != 0 && !agreed {
+			all = append(all, e.order.managers)
+		}
+	}
+	return all
 }
 
 // endOutage switches the hosts on again.

@@ -11,6 +11,7 @@ const (
 	faultOff      // arg: likewise
 	bootHost      // the host has power again
 	cutPower
+	halt // a clean shutdown switches the host off
 	bootHamgr
 	guestActs // arg: copy
 	streamGot // msg: *frame; the host's kernel takes it

@@ -41,6 +41,7 @@ type raft struct {
 	votes    hostSet
 	voters   hostSet       // of the newest managers in the log
 	handing  time.Duration // until when the leader takes nothing, as another is to lead
+	heir     int           // the manager that is to lead then
 	commit   int
 	state    *state // applied
 	next     [maxHosts]int

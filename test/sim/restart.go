@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hamgr/hamgr/detector/judge"
+	"github.com/hamgr/hamgr/hamgr/cluster/lead"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -13,22 +13,14 @@ import (
 // RestartHamgr is systemctl restart on the target. Fault.For passes between the two daemons.
 const RestartHamgr FaultKind = "restart-hamgr"
 
-const (
-	pauseTimeout = 2 * time.Second // as it is
-	resignTime   = 50 * time.Millisecond
-)
+const pauseTimeout = 2 * time.Second // as it is
 
 // restart prepares the guests, stops the daemon, and starts the next one after a gap.
 func (p *process) restart(gap time.Duration) {
 	p.run(func(t *task) {
 		p.announceRestart(t)
-		if p.manager.IsLeader() {
-			t.wait(resignTime, nil)
-			p.resign()
-			t.wait(resignTime, nil)
-		}
-		restoring := func(b *backup) bool { return b != nil && b.restores != nil && !b.runs }
-		t.poll(restoreTimeout, func() bool { return !slices.ContainsFunc(p.agent.backups[:], restoring) })
+		_ = lead.Resign(&departure{task: t}) // The daemon stops in any case.
+		p.awaitRestores(t)
 		p.soon(func() {
 			p.stopHamgr()
 			p.w.after(gap, event{kind: bootHamgr, to: uint8(p.id)})
@@ -58,13 +50,8 @@ func (p *process) readyToRestart() bool {
 	return s.Nodes[p.name].Restarting
 }
 
-func (p *process) resign() {
-	s := p.raft.state.s
-	for _, name := range s.Voters() {
-		stays := name != p.name && !s.Nodes[name].Restarting
-		if stays && p.table.Status()[name].State == judge.Alive && p.manager.IsLeader() {
-			p.manager.HandOver(name)
-			return
-		}
-	}
+// awaitRestores keeps a stopping daemon running while it has the only copy of a guest's memory.
+func (p *process) awaitRestores(t *task) {
+	restoring := func(b *backup) bool { return b != nil && b.restores != nil && !b.runs }
+	t.poll(restoreTimeout, func() bool { return !slices.ContainsFunc(p.agent.backups[:], restoring) })
 }

@@ -154,6 +154,7 @@ func (r *raft) appendedGot(m *rpc) {
 		r.match[m.from] = m.index
 		r.next[m.from] = m.index + 1
 		r.advance()
+		r.promptHeir(m.from)
 	default:
 		r.next[m.from] = max(r.next[m.from], r.match[m.from]+1)
 	}

@@ -31,6 +31,15 @@ func TestSchedules(t *testing.T) {
 	if want := int64(n / membershipEvery / 2); sum.Outages < want {
 		t.Errorf("got %d elections after a change of the managers, want at least %d", sum.Outages, want)
 	}
+	if sum.Handovers < n/10 || sum.Interrupted < n/1000 || sum.SiteShutdowns < n/50 {
+		t.Errorf("got %d runs with a handover, %d with an interrupted one and %d with the shutdown of a site, want more",
+			sum.Handovers, sum.Interrupted, sum.SiteShutdowns)
+	}
+	for _, situation := range []string{pairHandover, olderShutdown, witnessSiteOff, checkedSiteOff} {
+		if got := sum.Reached[situation]; got < n/1000 {
+			t.Errorf("got %s only %d times, want more", situation, got)
+		}
+	}
 	for _, situation := range []string{
 		slowMove, slowFailover, slowResume, withoutLibvirt, announcedRestart, outlasted, limitFor(availability.PlannedMove),
 		limitFor(availability.PrimaryFails), limitFor(availability.BackupFails), limitFor(availability.DaemonRestarts),
@@ -133,6 +142,8 @@ func TestCheck(t *testing.T) {
 		func(s *Schedule) { s.Faults[0].Target = 9 },
 		func(s *Schedule) { s.Faults[0].VM = len(s.VMs) },
 		func(s *Schedule) { s.Loss = -1 },
+		func(s *Schedule) { s.Older = s.Hosts + 1 },
+		func(s *Schedule) { s.Witness = -1 },
 	} {
 		s := Draw(3)
 		spoil(&s)

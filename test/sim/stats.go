@@ -34,6 +34,12 @@ type Stats struct {
 	Violations int64         `json:"violations"`
 	Unserved   int64         `json:"unserved"`
 
+	// These count runs: those in which a host that was shutting down lost its vote, those in which its daemon ended
+	// halfway through that, and those in which all hosts were off after clean shutdowns.
+	Handovers     int64 `json:"handovers"`
+	Interrupted   int64 `json:"interrupted_handovers"`
+	SiteShutdowns int64 `json:"site_shutdowns"`
+
 	Hangs    int64               `json:"hangs"`    // that met their step
 	Commands map[core.Kind]int64 `json:"commands"` // that were applied
 	// Reached counts the situations below, and the limits that were checked, in each mode.
@@ -96,6 +102,9 @@ func (s *Stats) add(o Stats) {
 		s.Commands[k] += n
 	}
 	s.Hangs += o.Hangs
+	s.Handovers += o.Handovers
+	s.Interrupted += o.Interrupted
+	s.SiteShutdowns += o.SiteShutdowns
 	s.Moves += o.Moves
 	s.Failovers += o.Failovers
 	s.GivenBack += o.GivenBack

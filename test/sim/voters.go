@@ -72,6 +72,9 @@ func (m *manager) changeManagers(c core.Command, done func(outcome)) {
 // choose safely, because nothing checks again that the new voters have a quorum.
 func (m *manager) changeVote(c core.Command) {
 	r := &m.p.raft
+	if m.p.ignoresShutdowns() {
+		return
+	}
 	if after := changed(r.state.managers, c); !m.canDecide(after) {
 		m.p.w.harmed("votes", "%s %s leaves the managers %v, who cannot decide", c.Kind, c.Node.Name, after.names())
 	}
@@ -114,7 +117,12 @@ func changed(managers hostSet, c core.Command) hostSet {
 
 // miscast describes what is wrong with the set of managers after the cluster has had time to choose them.
 func (w *World) miscast() string {
-	if n := w.ledger.newest().managers.count(); w.schedule.Chosen && (n < 3 || n%2 == 0) {
+	n := w.ledger.newest().managers.count()
+	wrong := n < 3 || n%2 == 0
+	if w.schedule.Shutdowns {
+		wrong = n != w.schedule.Managers
+	}
+	if w.schedule.Chosen && wrong {
 		return fmt.Sprintf("there are %d managers", n)
 	}
 	return ""
@@ -144,13 +152,20 @@ func (m *manager) heir(managers hostSet) int {
 	return m.p.id
 }
 
-// handOver has a manager that has all there is stand for election at once.
+// handOver stops accepting proposals, and makes another manager stand for election as soon as it has the whole log.
 func (r *raft) handOver(to int) {
-	if r.match[to] < len(r.p.disk.log) || r.p.w.now < r.p.stalled {
+	if r.role != leading || r.p.w.now < r.p.stalled {
 		return
 	}
-	r.handing = r.p.w.now + r.p.local(raftTimeout)
-	r.send(to, rpc{kind: timeoutNow})
+	r.handing, r.heir = r.p.w.now+r.p.local(raftTimeout), to
+	r.promptHeir(to)
+}
+
+// promptHeir completes a transfer of the leadership that has waited for this follower.
+func (r *raft) promptHeir(follower int) {
+	if r.p.w.now < r.handing && follower == r.heir && r.match[follower] == len(r.p.disk.log) {
+		r.send(follower, rpc{kind: timeoutNow})
+	}
 }
 
 // timeoutNow has this host stand, and others vote for it beside a leader that they hear.

@@ -134,6 +134,8 @@ func (w *World) happen(e *event) {
 			w.tell("FAULT", "%s has no power", h.name)
 		}
 		h.powerOff()
+	case halt:
+		h.halt()
 	case bootHamgr:
 		h.startHamgr()
 	case guestActs:

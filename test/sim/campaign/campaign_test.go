@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -35,6 +36,11 @@ func TestReport(t *testing.T) {
 	if r.Seed != 7 || r.Schedules != 300 || r.Violations+r.Unserved != 0 || len(r.Faults) < 15 || r.Failovers == 0 ||
 		r.Seconds <= 0 || r.Machine.Cores == 0 || len(r.Failures) > 0 {
 		t.Errorf("%+v", r)
+	}
+	var table strings.Builder
+	r.table(&table)
+	if want := fmt.Sprintf("%d runs with a handover", r.Handovers); r.Handovers == 0 || !strings.Contains(table.String(), want) {
+		t.Errorf("got %q, want some runs with a handover", table.String())
 	}
 	if slices.Contains(r.NeverApplied, core.FailOver) || !slices.Contains(r.NeverApplied, core.AddUser) {
 		t.Errorf("got %v as never applied, want the commands about users, and no failover", r.NeverApplied)

@@ -122,6 +122,8 @@ func (r *report) table(w io.Writer) {
 	fmt.Fprintf(w, "%d failovers, %d of them planned, %d times solo, %d rollbacks in mode checkpoint\n", r.Failovers, r.Moves, r.Solos, r.Rollbacks)
 	fmt.Fprintf(w, "%d guests lost with their memory, %d of them given to a backup that lost it at that moment\n", r.Lost, r.Forsaken)
 	fmt.Fprintf(w, "%d steps hung, and %d guests returned to their former hosts\n", r.Hangs, r.GivenBack)
+	fmt.Fprintf(w, "%d hosts shut down: %d runs with a handover of a vote, %d with an interrupted one, %d with a whole site\n",
+		r.Faults[sim.HostShutdown], r.Handovers, r.Interrupted, r.SiteShutdowns)
 	fmt.Fprintf(w, "%d situations and outage limits were reached; report.json counts each\n", len(r.Reached))
 	fmt.Fprintf(w, "%d kinds of commands were applied, and these never: %v\n", len(r.Commands), r.NeverApplied)
 
