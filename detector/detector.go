@@ -236,6 +236,7 @@ func (d *Detector) SetPeers(peers map[string]Peer) {
 			second[name] = p.Second
 		}
 	}
+	same := maps.Equal(first, d.firstSources.configured) && maps.Equal(second, d.secondSources.configured)
 	relink(d.links, first)
 	relink(d.seconds, second)
 	d.firstSources.setPeers(first)
@@ -244,7 +245,9 @@ func (d *Detector) SetPeers(peers map[string]Peer) {
 		l.idle = peers[name].Idle
 	}
 	d.table.SetPeers(slices.Collect(maps.Keys(first)), d.cfg.Now())
-	d.pulseLocked()
+	if !same {
+		d.pulseLocked()
+	}
 }
 
 // Run sends, listens and judges until ctx ends, which is no error. A Detector runs once.
