@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -183,9 +184,16 @@ func (c *claimant) turn(p core.Protection, q apiv1.BackupClaimRequest) apiv1.Bac
 }
 
 // statusOrLocal lets the timers of all hosts list the guests at the same moment without involving the leader.
+// It also keeps the answers cheap when all hosts shut down at once.
 func (s *Server) statusOrLocal(r *http.Request, in json.RawMessage) (any, error) {
-	if r.URL.Query().Has("local") && s.stale() == nil {
+	q, forwarded := r.URL.Query(), r.Header.Get(apiv1.Forwarded) != ""
+	switch {
+	case q.Has("local") && s.stale() == nil:
 		return s.collectStatus(false), nil
+	case q.Get("host") != "", q.Has("host") && !forwarded: // An older node forwards the request without adding its name.
+		return s.hostAsManagersSee(r, cmp.Or(q.Get("host"), s.Node)), nil
+	case forwarded:
+		return s.statusForNodes()
 	}
 	return s.status(r, in)
 }

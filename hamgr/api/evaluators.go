@@ -69,14 +69,18 @@ func (s *Server) drained(r *http.Request) (evaluator, error) {
 		}
 		return s.copies.get(node, st.Index, func() []string { return s.copiesOn(node, st) })
 	})
+	current := s.followHost(r, node)
 	return func() (apiv1.Stamped, bool, error) {
-		st := s.recentStatus()
+		st := current()
 		d, err := watch(st)
 		if err != nil {
 			return nil, false, err
 		}
 		if !slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == node }) {
 			return nil, false, unknownNode(node)
+		}
+		if d.Empty { // The command then reads this node's own state.
+			s.catchUp(r.Context(), st.Index, catchUpTimeout)
 		}
 		return d, d.Empty || d.Stuck, nil
 	}, nil

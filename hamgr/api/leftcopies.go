@@ -21,7 +21,7 @@ func (s *Server) copiesOn(node string, st apiv1.Status) (left []string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), copiesTimeout)
 	defer cancel()
-	for _, p := range st.Protections {
+	for _, p := range s.lastKnown().Protections { // st lacks the guests that have left the node.
 		if p.Function { // A network function's program stays on the host as a backup.
 			continue
 		}

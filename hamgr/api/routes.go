@@ -14,7 +14,9 @@ func (s *Server) routes() []route {
 	all := []route{
 		{"GET /v1/status", apiv1.Viewer, answer(s.statusOrLocal),
 			"Status: Get the status of the cluster, its hosts and its guests. ?local: Ask no other node if this one " +
-				"is up to date. Statistics and the state of other hosts may then be missing."},
+				"is up to date. Statistics and the state of other hosts may then be missing. ?host=NAME: " +
+				"Return only the nodes and the guests that use this host, without problems, capacity and most " +
+				"statistics. An empty name means the responding node."},
 		{"GET /v1/nodes", apiv1.Viewer, answer(s.nodes),
 			"[]NodeStatus: List the hosts and witnesses."},
 		{"GET /v1/health", apiv1.Viewer, answer(s.longPoll(s.health)),
@@ -30,7 +32,7 @@ func (s *Server) routes() []route {
 			"[]core.HostDeath: Predict how the failure of each host would affect its guests."},
 		{"GET /v1/if-network-fails", apiv1.Viewer, s.orStale(s.ifNetworkFails, s.noForecast),
 			"NetworkImpact: Predict how a failure of the management network would affect the guests."},
-		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(s.limited("plans", taking(s.plan))),
+		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(s.limited("plans", taking(s.planner()))),
 			"Work -> []core.GuestPlan: Predict what a drain, a move or a balance would do to each guest. " +
 				"Nothing is changed."},
 		{"GET /v1/history", apiv1.Viewer, answer(s.history),

@@ -83,6 +83,7 @@ type Server struct {
 	copies  sharedBy[[]string] // copiesOn
 	rooms   shared[map[string]*apiv1.Room]
 
+	forwarded shared[encoded] // statusForNodes
 	receivers shared[map[string][]apiv1.AlarmReceiver]
 }
 
@@ -101,6 +102,7 @@ func (s *Server) Handler() http.Handler {
 	if s.injector.begin == nil {
 		s.injector = realInjector
 	}
+	s.forwarded.lasts = time.Nanosecond
 	s.rooms.lasts = roomCacheTime
 	s.receivers.lasts = receiversLast
 	if s.Registry == nil {
@@ -168,6 +170,12 @@ func number(r *http.Request, name, advice string) (uint64, error) {
 	return n, nil
 }
 
+// encoded is a response that is already JSON.
+type encoded struct {
+	text []byte
+	err  error // of the encoding
+}
+
 func reply(w http.ResponseWriter, out any, err error) {
 	if octets, ok := out.(apiv1.Octets); ok && err == nil {
 		w.Header().Set("Content-Type", "application/octet-stream")
@@ -180,6 +188,9 @@ func reply(w http.ResponseWriter, out any, err error) {
 		e := apiv1.AsError(err)
 		w.WriteHeader(e.Status())
 		out = map[string]*apiv1.Error{"error": e}
+	} else if response, ok := out.(encoded); ok {
+		_, _ = w.Write(response.text)
+		return
 	} else if out == nil {
 		out = struct{}{}
 	}

@@ -23,12 +23,23 @@ func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 	if text, _ := out.(json.RawMessage); !own {
 		err = json.Unmarshal(text, &st)
 	}
-	upgrading := slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Version != st.Nodes[0].Version })
-	if upgrading && r.Header.Get(apiv1.Forwarded) != "" { // An older node would fail its health check for any problem.
-		st.Problems = slices.DeleteFunc(st.Problems, func(p apiv1.Problem) bool { return p.Advisory })
-	}
 	st.Node = s.Node // who was asked, also when the leader has answered for it
 	return st, err
+}
+
+// statusForNodes returns the whole status for another node. Requests that arrive while it is being collected share the
+// next one, so no response is older than its request. They share the encoding too, which is most of the cost.
+func (s *Server) statusForNodes() (any, error) {
+	response := s.forwarded.get(s.Cluster.State().Index, func() (response encoded) {
+		st := s.ownStatus()
+		if slices.ContainsFunc(st.Nodes, func(n apiv1.NodeStatus) bool { return n.Version != st.Nodes[0].Version }) {
+			// An older node would fail its health check for any problem.
+			st.Problems = slices.DeleteFunc(st.Problems, func(p apiv1.Problem) bool { return p.Advisory })
+		}
+		response.text, response.err = json.Marshal(st)
+		return response
+	})
+	return response, response.err
 }
 
 func (s *Server) ownStatus() apiv1.Status { return s.collectStatus(true) }
@@ -104,6 +115,22 @@ func (s *Server) nodes(r *http.Request, _ json.RawMessage) (any, error) {
 }
 
 func (s *Server) nodeList(st core.State) []apiv1.NodeStatus {
+	list := s.nodeStates(st)
+	for i := range list {
+		s.addStays(st, &list[i])
+	}
+	return list
+}
+
+// addStays adds the reasons why a drained host cannot be emptied.
+func (s *Server) addStays(st core.State, n *apiv1.NodeStatus) {
+	if s.seesAll() && (n.Drained || n.Leaving) {
+		n.Stays = core.Stays(st, s.View(), n.Name)
+	}
+}
+
+// nodeStates is nodeList without those reasons.
+func (s *Server) nodeStates(st core.State) []apiv1.NodeStatus {
 	leader, _ := s.Cluster.Leader()
 	live := s.Liveness()
 	live[s.Node] = NodeLiveness{State: alive, LastHeard: time.Now()}
@@ -112,9 +139,6 @@ func (s *Server) nodeList(st core.State) []apiv1.NodeStatus {
 		l := live[name]
 		_, manager := st.Managers[name]
 		n := apiv1.NodeStatus{Node: st.Nodes[name], Manager: manager, State: cmp.Or(l.State, unknown), Leader: name == leader, Suspicions: l.Suspicions}
-		if s.seesAll() && (n.Drained || n.Leaving) {
-			n.Stays = core.Stays(st, s.View(), name)
-		}
 		n.Faulty = faultyKinds(st.Parts[name])
 		if !l.LastHeard.IsZero() {
 			n.LastHeardMS = new(max(0, time.Since(l.LastHeard).Milliseconds()))
@@ -141,6 +165,11 @@ func (s *Server) gatherStats(st core.State) map[string]map[string]apiv1.Stats {
 	for _, p := range st.Protections {
 		on = append(on, p.Primary, p.Backup)
 	}
+	return s.statsFrom(st, on)
+}
+
+// statsFrom is gatherStats for the named hosts.
+func (s *Server) statsFrom(st core.State, on []string) map[string]map[string]apiv1.Stats {
 	return fromHosts(s, st, on, func(host string) (map[string]apiv1.Stats, error) {
 		return s.stats.get(host, 0, s.host(host).Stats), nil
 	})

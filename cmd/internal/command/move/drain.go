@@ -79,7 +79,7 @@ limited to its plan, unless you pass --only-allowed or an --allow flag.`,
 				requesting, cancel = context.WithTimeout(requesting, shutdownRequestTimeout)
 				defer cancel()
 			}
-			s, r, err := a.findDrained(requesting, args)
+			s, r, err := a.findDrained(requesting, args, unattended)
 			if err != nil {
 				return err
 			}

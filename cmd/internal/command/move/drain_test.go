@@ -1,6 +1,11 @@
 package move
 
 import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -38,4 +43,29 @@ func TestDrainUntilRestart(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{moved}
 	n.Answers["GET /v1/agent/domains/web1"] = []any{apiv1.DomainInfo{State: "paused"}, apiv1.DomainInfo{State: "shut off"}}
 	n.Want(t, 0, "h1 is drained: no protected guests or replicas remain\n", "h1: a copy of web1\n", "drain", "--until-restart")
+}
+
+func TestShutdownDoesNotAskTheLeaderForTheWholeStatus(t *testing.T) {
+	for args, want := range map[string]string{
+		"drain --until-restart":    "[host= local]",
+		"drain h1 --until-restart": "[host=h1 local]",
+		"drain h1":                 "[ ]",
+	} {
+		n := newNode(t)
+		n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+		n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
+		n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Index: 9}}
+		var queries []string
+		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/v1/status" {
+				queries = append(queries, r.URL.RawQuery)
+			}
+			n.Config.Handler.ServeHTTP(w, r)
+		}))
+		code := run(t.Context(), append(strings.Fields(args), "--url", proxy.URL), io.Discard, io.Discard)
+		proxy.Close()
+		if got := fmt.Sprint(queries); code != 0 || got != want {
+			t.Errorf("%s: got the exit code %d and the queries %s, want 0 and %s", args, code, got, want)
+		}
+	}
 }

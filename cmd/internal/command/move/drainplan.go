@@ -3,10 +3,12 @@ package move
 import (
 	"context"
 	"errors"
+	"net/url"
 	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -34,13 +36,19 @@ func (a *app) planDrain(ctx context.Context, r *drainResult, s apiv1.Status, w a
 	return err
 }
 
-// findDrained determines the host to drain, and what it holds.
-func (a *app) findDrained(ctx context.Context, args []string) (s apiv1.Status, r drainResult, err error) {
-	status := a.Client().Status
-	if len(args) == 0 {
-		status = a.StatusOfThisHost
+// findDrained determines the host to drain, and what it holds. With brief, the status may lack other hosts' guests.
+func (a *app) findDrained(ctx context.Context, args []string, brief bool) (s apiv1.Status, r drainResult, err error) {
+	switch {
+	case brief && len(args) > 0:
+		s, err = client.Get[apiv1.Status](ctx, a.Client(), "/v1/status?host="+url.QueryEscape(args[0]))
+	case len(args) > 0:
+		s, err = a.Client().Status(ctx)
+	case brief && !a.ClientOnly:
+		s, err = client.Get[apiv1.Status](ctx, a.Client().Pinned(), "/v1/status?host=")
+	default:
+		s, err = a.StatusOfThisHost(ctx)
 	}
-	if s, err = status(ctx); err != nil {
+	if err != nil {
 		return s, r, err
 	}
 	r.Node, r.State = s.Node, "in use"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -59,8 +60,12 @@ func describePending(pending []apiv1.ProtectionStatus) string {
 // them is getting a new replica. It gives up if no host could hold one, or if none has been started for backupGrace.
 func (a *app) checkReplicas(ctx context.Context, r *drainResult, await bool) error {
 	shown, progressAt := "", time.Now()
+	status := a.LoadedStatus
+	if !await {
+		status = a.localStatus
+	}
 	for {
-		s, err := a.LoadedStatus(ctx)
+		s, err := status(ctx)
 		if err != nil && !await {
 			a.Warnf("cannot check whether the guests are protected again: %v", err)
 			return nil
@@ -92,4 +97,13 @@ func (a *app) checkReplicas(ctx context.Context, r *drainResult, await bool) err
 				cmp.Or(shown, "status unknown"))
 		}
 	}
+}
+
+// localStatus returns the status that the node knows without asking the leader, which is busy if all hosts shut down.
+func (a *app) localStatus(ctx context.Context) (apiv1.Status, error) {
+	s, err := client.Get[apiv1.Status](ctx, a.Client(), "/v1/status?local")
+	if err != nil {
+		return s, err
+	}
+	return s, s.Known()
 }

@@ -1,0 +1,260 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// serverOf returns the leader h0 of a cluster that changes only when the test replaces c.state.
+func serverOf(c *unchangingCluster, v core.View) *Server {
+	return &Server{
+		Node: "h0", Cluster: c, Alarms: c, Network: c, Host: hosts.Local(), View: func() core.View { return v },
+		Liveness: func() map[string]NodeLiveness { return map[string]NodeLiveness{} },
+	}
+}
+
+// When a site shuts down, each older host asks the leader for the whole status after each change of the state.
+func TestWaitingHostsShareAStatusThatIsNoOlderThanTheirRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := largeCluster(20, "healthy")
+		c, collected := &unchangingCluster{state: s}, 0
+		server := serverOf(c, v)
+		server.PendingReturn = func() string { collected++; return "" } // Each status calls this once.
+		leader := server.Handler()
+		ask := func(when string, want int) {
+			t.Helper()
+			for range 59 {
+				r, w := httptest.NewRequest(http.MethodGet, "/v1/status", nil), httptest.NewRecorder()
+				r.Header.Set(apiv1.Forwarded, "1")
+				leader.ServeHTTP(w, r)
+				var st apiv1.Status
+				if err := json.Unmarshal(w.Body.Bytes(), &st); err != nil || len(st.Protections) != 20 {
+					t.Fatalf("%s: got %d %.200s (%v), want 20 guests", when, w.Code, w.Body, err)
+				}
+			}
+			if collected != want {
+				t.Errorf("%s: the leader has collected the status %d times, want %d", when, collected, want)
+			}
+		}
+
+		ask("at first", 1)
+		time.Sleep(time.Millisecond)
+		ask("a moment later", 2)
+		c.state.Index++
+		ask("after a change", 3)
+	})
+}
+
+// siteOfFour has the managers h1 and h2, and guests that use h3 in each possible way.
+func siteOfFour(t *testing.T) *world {
+	w := newWorld(t, "h1", "h1", "h2", "h3", "h4")
+	w.manage("h1", "h2")
+	guests := map[string]core.Protection{}
+	for name, change := range map[string]func(*core.Protection){
+		"elsewhere": func(*core.Protection) {},
+		"primary":   func(p *core.Protection) { p.Primary = "h3" },
+		"backup":    func(p *core.Protection) { p.Backup = "h3" },
+		"former":    func(p *core.Protection) { p.Former = "h3" },
+		"spare":     func(p *core.Protection) { p.Spare.Node = "h3" },
+		"keeper":    func(p *core.Protection) { p.Keeper = "h3" },
+	} {
+		var p core.Protection
+		p.Domain, p.UUID, p.Primary, p.Backup, p.Phase, p.Home = name, name, "h1", "h2", core.Protected, "removed"
+		change(&p)
+		guests[name] = p
+	}
+	w.set(func() { w.agreed.Protections = guests; w.spreadLocked() })
+	return w
+}
+
+func guestNames(st apiv1.Status) string {
+	var names []string
+	for _, p := range st.Protections {
+		names = append(names, p.Domain)
+	}
+	return fmt.Sprint(names)
+}
+
+func TestStatusOfOneHost(t *testing.T) {
+	w := siteOfFour(t)
+	const own = "[backup former keeper primary spare]"
+	for _, c := range []struct{ asked, host, want string }{
+		{"h1", "h3", own}, {"h4", "h3", own}, {"h3", "", own}, {"h4", "", "[]"}, {"h3", "h9", "[]"},
+	} {
+		var st apiv1.Status
+		check.Must(t, get(t, w.client(c.asked), "/v1/status?host="+c.host, &st))
+		if guestNames(st) != c.want || st.Node != c.asked || st.Leader != "h1" || st.Index == 0 || len(st.Nodes) != 4 {
+			t.Errorf("%+v: got %+v", c, st)
+		}
+		if slices.ContainsFunc(st.Protections, func(p apiv1.ProtectionStatus) bool { return p.Home != "" }) {
+			t.Errorf("%+v: got a removed host in %+v", c, st.Protections)
+		}
+	}
+
+	var st apiv1.Status
+	_, err := w.client("h1").SendOn(t.Context(), http.MethodGet, "/v1/status?host=", nil, &st)
+	if err != nil || len(st.Protections) != 6 {
+		t.Errorf("got %s (%v) for an older node, which does not add its name, want all guests", guestNames(st), err)
+	}
+}
+
+func TestDrainAsksTheLeaderOnlyForItsOwnHost(t *testing.T) {
+	for _, older := range []bool{false, true} {
+		w := siteOfFour(t)
+		var asked atomic.Value
+		leader := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+			if asked.Store(r.URL.RequestURI()); older {
+				r.URL.RawQuery = ""
+			}
+			w.nodes["h1"].http.Config.Handler.ServeHTTP(out, r)
+		}))
+		t.Cleanup(leader.Close)
+		w.nodes["h3"].server.peer = func(string) *client.Client { return client.NewClient(leader.URL, nil) }
+
+		var d apiv1.Drained
+		check.Must(t, get(t, w.client("h3"), "/v1/nodes/h3/drain?until-restart", &d))
+		const want = "[replica of backup former is moving primary is waiting to move]"
+		if fmt.Sprint(d.Left) != want || asked.Load() != "/v1/status?host=h3" {
+			t.Errorf("older leader %v: got %v from %v, want %s", older, d.Left, asked.Load(), want)
+		}
+	}
+}
+
+// statsOfAll reports statistics for every guest.
+type statsOfAll struct{ c *unchangingCluster }
+
+func (s statsOfAll) Stats() map[string]apiv1.Stats {
+	all := map[string]apiv1.Stats{}
+	for name := range s.c.state.Protections {
+		all[name] = apiv1.Stats{}
+	}
+	return all
+}
+
+func TestHostStatusHasStatisticsOnlyIfADrainNeedsThem(t *testing.T) {
+	for _, c := range []struct {
+		name, host string
+		change     func(*core.Protection)
+		want       bool
+	}{
+		{"protected", "h0", func(*core.Protection) {}, false},
+		{"moving", "h0", func(p *core.Protection) { p.Moving = true }, true},
+		{"syncing", "h0", func(p *core.Protection) { p.Phase = core.Syncing }, true},
+		{"replica of a moving guest", "h1", func(p *core.Protection) { p.Moving = true }, false},
+		{"seeding", "h1", func(p *core.Protection) { p.Seed.Host = "h2" }, true},
+	} {
+		s, v := largeCluster(1, "healthy")
+		p := s.Protections["g0"]
+		p.Primary, p.Backup = "h0", "h1"
+		c.change(&p)
+		s.Protections["g0"] = p
+		cluster := &unchangingCluster{state: s}
+		server := serverOf(cluster, v)
+		server.Host = hosts.Local(statsOfAll{cluster})
+		server.Liveness = func() map[string]NodeLiveness { return map[string]NodeLiveness{"h1": {State: silent}} }
+		if got := server.hostStatus(c.host).Protections[0].Stats != nil; got != c.want {
+			t.Errorf("%s: got statistics %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestHostStatusExplainsOnlyItsOwnDrain(t *testing.T) {
+	s, v := largeCluster(1, "healthy")
+	p := s.Protections["g0"]
+	p.Primary, p.Backup, p.Seed.Host, p.Seed.Problem = "h0", "h1", "h2", "the disk is full"
+	s.Protections["g0"], s.Managers = p, map[string]string{"h0": "h0"}
+	for name, n := range s.Nodes {
+		n.Drained = true
+		s.Nodes[name] = n
+	}
+	server := serverOf(&unchangingCluster{state: s}, v)
+	server.Liveness = func() map[string]NodeLiveness { return map[string]NodeLiveness{"h1": {State: silent}} }
+	for _, n := range server.hostStatus("h0").Nodes {
+		if (len(n.Stays) > 0) != (n.Name == "h0") || n.Stale {
+			t.Errorf("got %+v, want reasons only for h0", n)
+		}
+	}
+}
+
+func TestWaitingDrainIgnoresOtherHostsGuests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := largeCluster(2, "healthy")
+		c := &unchangingCluster{state: s}
+		place := func(guest, primary string) {
+			c.state.Protections = maps.Clone(c.state.Protections)
+			p := c.state.Protections[guest]
+			p.Primary, p.Backup = primary, "h2"
+			p.Generation++
+			c.state.Protections[guest] = p
+		}
+		place("g0", "h0")
+		place("g1", "h1")
+		current := serverOf(c, v).followHost(&http.Request{URL: &url.URL{}}, "h0")
+		current()
+		for _, step := range []struct {
+			name   string
+			change func()
+			again  bool
+		}{
+			{"another guest", func() { place("g1", "h1") }, false},
+			{"its own guest", func() { place("g0", "h0") }, true},
+			{"the host", func() { c.state.Nodes["h0"] = core.Node{Name: "h0", Leaving: true} }, true},
+			{"a moment", func() { time.Sleep(drainRefresh - 1) }, false},
+			{"the whole interval", func() { time.Sleep(1) }, true},
+		} {
+			c.state.Index++
+			step.change()
+			if again := current().Index == c.state.Index; again != step.again {
+				t.Errorf("%s: collected again %v, want %v", step.name, again, step.again)
+			}
+		}
+	})
+}
+
+func TestPlansForShutdownsTakeTurns(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	server, entered, release := w.nodes["h1"].server, make(chan struct{}), make(chan struct{})
+	var calls atomic.Int64
+	server.PendingReturn = func() string { // Each plan calls this once.
+		if calls.Add(1) == 1 {
+			close(entered)
+			check.Receive(t, release, "the end of the other requests")
+		}
+		return ""
+	}
+	planner := server.planner()
+	plan := func(ctx context.Context, shutdown bool) error {
+		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/plan", nil)
+		_, err := planner(r, apiv1.Work{Drain: "h2", UntilRestart: shutdown})
+		return err
+	}
+	first := make(chan error, 1)
+	go func() { first <- plan(t.Context(), true) }()
+	check.Receive(t, entered, "the first plan")
+
+	abandoned, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := plan(abandoned, true); apiv1.DetailOf(err) != apiv1.DetailBusy || calls.Load() != 1 {
+		t.Errorf("got %v and %d plans, want no plan for a host that has stopped waiting", err, calls.Load())
+	}
+	check.Must(t, plan(t.Context(), false))
+	close(release)
+	check.Must(t, check.Receive(t, first, "the end of the first plan"))
+	check.Must(t, plan(t.Context(), true))
+}
