@@ -27,7 +27,9 @@ var (
 	siteSizes = flag.String("sites", "3/30,8/200,16/500,64/4000",
 		"section site: numbers of hosts and guests; the targets compare the last size with "+baseSite.String())
 	sitePatience = flag.Duration("site-patience", 2*time.Second,
-		"section site: least timeout of heartbeats and elections, because all hosts share this machine's cores")
+		"section site: least timeout of heartbeats and elections for sites above -site-default-hosts")
+	siteDefaultHosts = flag.Int("site-default-hosts", 16,
+		"section site: the most hosts that this machine can run with the default timeouts")
 	siteProfiles = flag.Bool("site-profiles", false, "section site: write a CPU profile of the leader for each step")
 )
 
@@ -60,7 +62,7 @@ func measureSites(ctx context.Context, r *run) error {
 	for _, f := range table.figures() {
 		errs = append(errs, r.Add(f))
 	}
-	text := table.markdown()
+	text := table.markdown() + table.timeouts(*siteDefaultHosts, *sitePatience)
 	fmt.Print("\n", text)
 	return errors.Join(append(errs, os.WriteFile(r.out+".md", []byte(text), 0o644))...)
 }
@@ -82,7 +84,11 @@ func (r *run) measureSite(ctx context.Context, costs siteCosts) (err error) {
 	}
 	r.say("%v: start", costs.Size)
 	s := &siteRun{costs: costs.values}
-	if s.Site, err = site.Start(ctx, site.Options{Size: costs.Size, Out: r.out, Patience: *sitePatience}); err != nil {
+	options := site.Options{Size: costs.Size, Out: r.out}
+	if costs.Hosts > *siteDefaultHosts {
+		options.Patience = *sitePatience
+	}
+	if s.Site, err = site.Start(ctx, options); err != nil {
 		return err
 	}
 	defer s.Close()
@@ -97,6 +103,7 @@ func (r *run) measureSite(ctx context.Context, costs siteCosts) (err error) {
 	}{
 		{"idle", s.measureIdle}, {"status", s.measureStatus}, {"metrics", s.measureMetrics}, {"plan", s.measurePlan},
 		{"protect", s.measureProtect}, {"backup", s.measureBackup}, {"failure", s.measureFailure},
+		{"return", s.Revive}, {"shutdown", s.measureShutdown},
 	} {
 		r.say("%v: %s", s.Size, step.name)
 		if s.Roles, err = s.Site.Roles(ctx); err != nil {
@@ -249,9 +256,23 @@ func (s *siteRun) measureBackup(ctx context.Context) error {
 }
 
 func (s *siteRun) measureFailure(ctx context.Context) error {
-	w, err := s.work(ctx, func() error { return s.Fail(ctx, s.Other, s.Manager) })
+	var f site.Failure
+	w, err := s.work(ctx, func() (err error) {
+		f, err = s.Fail(ctx, s.Roles)
+		return err
+	})
 	if err == nil {
+		s.costs[detectionTime], s.costs[decisionDelay] = f.Detected.Seconds(), f.Delay.Seconds()
+		s.costs[firstDecision], s.costs[lastDecision] = f.First.Seconds(), f.Last.Seconds()
 		s.costs[failureCPU], s.costs[failureTime], s.costs[failureChecks] = w.cpu, w.seconds, float64(w.Checks)
+	}
+	return err
+}
+
+func (s *siteRun) measureShutdown(ctx context.Context) error {
+	result, err := s.ShutDown(ctx)
+	if err == nil {
+		s.costs[shutdownTime], s.costs[shutdownCPU] = result.Duration.Seconds(), ms(result.LeaderCPU)
 	}
 	return err
 }

@@ -38,16 +38,23 @@ type agent struct {
 	checks, snapshots atomic.Int64
 }
 
-// obey reports each sync and each failover of the agents' guests as complete, until ctx ends.
+// obey reports each sync, move and failover of the agents' guests as complete, until ctx ends.
 func obey(ctx context.Context, n *serve.Node, agents map[string]*agent) {
 	var reports sync.WaitGroup
 	defer reports.Wait()
 	steps := map[core.Phase][]core.Kind{
 		core.Syncing: {core.Synced}, core.Recovering: {core.FailoverConfirmed, core.Restored},
 	}
-	done := map[string]uint64{} // generations, by guest
+	done, handedOver := map[string]uint64{}, map[string]uint64{} // generations, by guest
 	for range wait.Changes(ctx, n.Watch, 0) {
 		for name, p := range n.State().Protections {
+			if a := agents[p.Primary]; p.Moving && a != nil && handedOver[name] != p.Generation {
+				handedOver[name] = p.Generation
+				c := core.Command{
+					Kind: core.FailOver, Domain: name, Generation: p.Generation, Planned: true, Paused: true, CannotEmit: true,
+				}
+				reports.Go(func() { a.report(ctx, c) })
+			}
 			if p.Phase == core.Protected || agents[p.Primary] == nil || steps[p.Phase] == nil || done[name] == p.Generation {
 				continue
 			}

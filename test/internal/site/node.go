@@ -9,8 +9,10 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"runtime/pprof"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -53,17 +55,22 @@ func (z spec) config(host int) config.Config {
 }
 
 // Init must be called first by a program that starts a site, because the nodes are copies of that program. In such a
-// copy, it runs the node until the parent has gone, and does not return.
+// copy, it runs the node until the parent stops it or has gone, and does not return.
 func Init() {
 	text := os.Getenv(nodeVariable)
 	if text == "" {
 		return
 	}
 
-	r := &role{agents: map[string]*agent{}}
+	ctx, stop := context.WithCancel(context.Background())
+	r := &role{agents: map[string]*agent{}, stop: stop}
+	r.unsignalled, _ = signal.NotifyContext(ctx, syscall.SIGTERM) // It lasts as long as the process.
 	err := errors.Join(exitWithParent(), json.Unmarshal([]byte(text), &r.spec))
 	if err == nil {
-		err = serve.Run(context.Background(), r.config(r.Host), version, r)
+		err = serve.Run(ctx, r.config(r.Host), version, r)
+	}
+	if err == nil {
+		os.Exit(0)
 	}
 	fmt.Fprintln(os.Stderr, "the node has stopped:", err)
 	os.Exit(1)
@@ -87,6 +94,9 @@ type role struct {
 	spec
 	node   *serve.Node
 	agents map[string]*agent // its own and those of the stand-ins
+	stop   func()            // ends serve.Run
+
+	unsignalled context.Context // ends with SIGTERM
 }
 
 // Register allows for a slow start, because all nodes load their state at once. It also applies Options.Patience to the
@@ -114,6 +124,7 @@ func (r *role) Start(n *serve.Node, run serve.Parts) (hosts.Host, error) {
 		run("heartbeats of "+s.name, s.heartbeats.Run)
 	}
 
+	run("shutdown", r.stopOnSignal)
 	run("agents", func(ctx context.Context) error {
 		if err := n.Join(ctx); err != nil {
 			return err
@@ -146,13 +157,19 @@ func (r *role) serveControl() error {
 	m.HandleFunc("/summary", func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(r.summarize()) // The parent notices an incomplete response.
 	})
+	m.HandleFunc("/fail", r.serveFailure)
 	m.HandleFunc("/profile", func(w http.ResponseWriter, q *http.Request) { // It lasts until the request's body ends.
 		_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 supports it.
 		if err := pprof.StartCPUProfile(w); err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
 			return
 		}
-		_, _ = io.Copy(io.Discard, q.Body)
+		profiling, end := context.WithCancel(r.unsignalled) // The process may be about to exit.
+		go func() {
+			defer end()
+			_, _ = io.Copy(io.Discard, q.Body)
+		}()
+		<-profiling.Done()
 		pprof.StopCPUProfile()
 	})
 	go http.Serve(ln, m) // The listener is never closed.

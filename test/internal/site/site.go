@@ -4,7 +4,9 @@
 // in a network namespace of their own. The agents are fakes, so there is no libvirt, no QEMU and no replication.
 //
 //	site.go     starts and stops the processes
-//	use.go      runs commands, and fails hosts
+//	use.go      runs commands
+//	failure.go  fails a host, and times the failovers
+//	shutdown.go shuts all hosts down
 //	observe.go  reads counters, alarms and profiles
 //	state.go    builds the initial state
 //	node.go     is one process
@@ -120,6 +122,11 @@ func (s *Site) start(ctx context.Context) (err error) {
 	for z.Host = count - 1; z.Host >= 0; z.Host, z.StandIns = z.Host-1, nil {
 		if err := s.launch(ctx, z); err != nil {
 			return fmt.Errorf("start %s: %w", Host(z.Host), err)
+		}
+	}
+	for host := range s.Hosts {
+		if err := s.serve("unix", s.socket(Host(host), countedSocket), s.countingProxy(Host(host))); err != nil {
+			return err
 		}
 	}
 	return s.settle(ctx)
@@ -238,7 +245,7 @@ func (s *Site) launch(ctx context.Context, z spec) error {
 	}) {
 		return err
 	}
-	return s.serve("unix", s.socket(host, countedSocket), s.countingProxy(host))
+	return nil
 }
 
 // settle waits until all guests are protected, all nodes have the same state, and that has stopped changing.

@@ -153,7 +153,8 @@ func TestEveryAlarmOfAFullHostArrives(t *testing.T) {
 	}
 	runnotes.Addf("load: %d failovers and %d notices", failovers, len(missing))
 
-	check.Must(t, s.Fail(t.Context(), before.Other, before.Manager))
+	_, err := s.Fail(t.Context(), before.Roles)
+	check.Must(t, err)
 	wait.Within(t.Context(), check.Patience, 100*time.Millisecond, func() bool {
 		for _, n := range s.Notices()[earlier:] {
 			if n.Type == alarm.Failover { // The other managers have noticed the host's silence before the leader.

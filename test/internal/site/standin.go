@@ -25,7 +25,7 @@ import (
 // standIn is a host without a process of its own. It has its own address, certificate, heartbeats and API, but it reads
 // the state of the node in whose process it runs, and acknowledges the Raft log without storing it.
 type standIn struct {
-	api.Cluster // nil; the methods below are all that other nodes' requests need
+	api.Cluster // nil; the methods below are all that a shutdown and other nodes' requests need
 	*agent
 	endpoint   *transport.Endpoint
 	heartbeats *detector.Detector
@@ -61,9 +61,17 @@ func openStandIn(n *serve.Node, cfg config.Config) (*standIn, error) {
 	if err != nil {
 		return nil, err
 	}
+	commands, err := transport.ListenSocket(cfg.Socket)
+	if err != nil {
+		return nil, err
+	}
 
-	server := &api.Server{Node: cfg.Node, Cluster: s, Host: hosts.Local(s), Endpoint: s.endpoint}
-	go api.NewHTTPServer(server.Handler(), n.Log).Serve(requests) // The listener is never closed.
+	routes := &api.Server{
+		Node: cfg.Node, Cluster: s, Host: hosts.Local(s), Endpoint: s.endpoint, Liveness: s.liveness, Network: unprobed{},
+	}
+	server := api.NewHTTPServer(routes.Handler(), n.Log)
+	go server.Serve(requests) // The listeners are never closed.
+	go server.Serve(commands)
 	go s.acknowledge(log)
 	return s, nil
 }
@@ -76,6 +84,14 @@ func (s *standIn) LogStatus() apiv1.LogStatus {
 	leader, _ := s.Leader()
 	index := s.State().Index
 	return apiv1.LogStatus{Last: index, Applied: index, Managers: s.node.Config.Managers, Leader: leader}
+}
+
+func (s *standIn) liveness() map[string]api.NodeLiveness {
+	all := map[string]api.NodeLiveness{}
+	for name, peer := range s.heartbeats.Status() {
+		all[name] = api.NodeLiveness{State: string(peer.State), LastHeard: peer.LastHeard}
+	}
+	return all
 }
 
 func (*standIn) IsLeader() bool { return false }
@@ -114,6 +130,13 @@ func (s *standIn) Paths(context.Context, []string) (apiv1.Paths, error) {
 	}
 	return p, nil
 }
+
+// unprobed is the api.Network of a stand-in.
+type unprobed struct{}
+
+func (unprobed) Check(context.Context) []apiv1.CheckResult { return nil }
+
+func (unprobed) Faults() []core.Unfit { return nil }
 
 // acceptOnly is a raft.StreamLayer for a node that never connects to others.
 type acceptOnly struct{ net.Listener }

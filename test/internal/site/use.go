@@ -10,8 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"syscall"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/safetext"
@@ -24,7 +22,7 @@ func (s *Site) Client(host string) *client.Client {
 	return client.NewSocketClient(s.socket(host, apiSocket))
 }
 
-// Hamgr runs a command on a host that has a process of its own, and returns its standard output.
+// Hamgr runs a command on a host, and returns its standard output.
 func (s *Site) Hamgr(ctx context.Context, host string, args ...string) ([]byte, error) {
 	return s.run(ctx, host, "0", args...)
 }
@@ -42,8 +40,15 @@ func (s *Site) run(ctx context.Context, host, niceness string, args ...string) (
 	return out.Bytes(), nil
 }
 
-// HasStandIns reports whether some hosts have no process of their own, and so cannot run commands.
+// HasStandIns reports whether some hosts have no process of their own.
 func (s *Site) HasStandIns() bool { return len(s.processes) < s.Hosts }
+
+func (s *Site) standIns() (hosts []string) {
+	for i := len(s.processes); i < s.Hosts; i++ {
+		hosts = append(hosts, Host(i))
+	}
+	return hosts
+}
 
 // NightlyBackup runs the command of hamgr-backup.service on all hosts at once, into one shared directory. It returns
 // how many backups the commands have written of each guest.
@@ -93,23 +98,4 @@ func (s *Site) Roles(ctx context.Context) (Roles, error) {
 	others := []string{Host(0), Host(1), Host(2), Host(3)}[:min(s.Hosts, managers+1)]
 	others = slices.DeleteFunc(others, func(host string) bool { return host == log.Leader })
 	return Roles{Leader: log.Leader, Manager: others[0], Other: others[len(others)-1], Term: log.LastTerm}, nil
-}
-
-// Fail fails a host for good, and returns when the observer, another host, sees all guests protected without it. The
-// process is stopped and not killed, because the kernel would otherwise tell the managers that the host is still up.
-func (s *Site) Fail(ctx context.Context, host, observer string) error {
-	if err := s.processes[host].Process.Signal(syscall.SIGSTOP); err != nil {
-		return fmt.Errorf("stop %s: %w", host, err)
-	}
-	s.failed = host
-
-	var sum summary
-	var err error
-	if !wait.Within(ctx, settleLimit, 100*time.Millisecond, func() bool {
-		sum, err = s.summary(ctx, observer)
-		return err != nil || sum.Unprotected+sum.Copies[host] == 0
-	}) {
-		return fmt.Errorf("%d guests still use the failed host %s, and %d lack a replica", sum.Copies[host], host, sum.Unprotected)
-	}
-	return err
 }
