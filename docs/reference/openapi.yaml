@@ -3034,6 +3034,11 @@ paths:
           name: local
           schema:
             type: string
+        - description: Return only the nodes and the guests that use this host, without problems, capacity and most statistics. An empty name means the responding node.
+          in: query
+          name: host
+          schema:
+            type: string
       responses:
         "200":
           content:
