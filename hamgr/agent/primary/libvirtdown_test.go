@@ -1,6 +1,7 @@
 package primary
 
 import (
+	"os/exec"
 	"reflect"
 	"sync/atomic"
 	"testing"
@@ -8,9 +9,12 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/bufferqdisc"
+	"github.com/hamgr/hamgr/detector"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // disconnectedLibvirt sets the flag by reflection, because libvirt's test driver cannot lose its connection.
@@ -42,6 +46,49 @@ func TestDecisionIsAwaitedWhileLibvirtIsDown(t *testing.T) {
 			if got := time.Since(began); got != c.want {
 				t.Errorf("%s: got a wait of %v, want %v", name, got, c.want)
 			}
+		})
+	}
+}
+
+// exitedQEMU returns the watch of a process that has exited.
+func exitedQEMU(t *testing.T) *detector.Process {
+	qemu := exec.CommandContext(t.Context(), "true")
+	check.Must(t, qemu.Start())
+	process, err := detector.WatchProcess(qemu.Process.Pid)
+	check.Must(t, err)
+	check.Until(t, "the process has exited", process.HasEnded)
+	check.Must(t, qemu.Wait())
+	return process
+}
+
+// A guest that counts as crashed is started on its own host first, which waits for libvirt and undoes the move.
+func TestShutdownForAMoveIsRecognizedWithoutLibvirt(t *testing.T) {
+	closed, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	closed.Close()
+	exited := exitedQEMU(t)
+	for name, c := range map[string]struct {
+		qemu   *detector.Process
+		moving bool
+		want   protocol.Guest
+	}{
+		"QEMU has exited for a move":  {exited, true, protocol.Left},
+		"QEMU has exited by itself":   {exited, false, protocol.Crashed},
+		"QEMU is still running":       {&detector.Process{}, true, protocol.Running},
+		"QEMU's process is not known": {nil, true, protocol.Unknown},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newJob(t, &fakeCluster{}, guestIn(core.ModeRestart, core.Protected)).machine
+			m.node.Libvirt = closed
+			watched := reflect.ValueOf(m.process).Elem().FieldByName("process") // Only a session can set it.
+			reflect.NewAt(watched.Type(), watched.Addr().UnsafePointer()).Elem().Set(reflect.ValueOf(c.qemu))
+			if c.moving {
+				m.events.ShutdownRequested()
+			}
+			if got := m.State(false); got != c.want {
+				t.Errorf("%s: got the state %v, want %v", name, got, c.want)
+			}
+			synctest.Wait() // The last call to libvirt may have been abandoned.
 		})
 	}
 }

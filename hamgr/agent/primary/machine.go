@@ -110,6 +110,9 @@ func (m *machine) look(ending bool) protocol.Guest {
 	if qemu == nil || m.lifetime.Err() != nil {
 		return protocol.Unknown
 	}
+	if m.events.ShutDownForMove(m.lifetime, qemu) { // The session has committed its last writes for the same reason.
+		return protocol.Left
+	}
 	return protocol.Crashed
 }
 
