@@ -141,13 +141,20 @@ func (a *answer) Refused() error {
 	return a.outcome.err()
 }
 
-// State is what libvirt says of the guest.
+// State mirrors machine.look in package primary. Without libvirt, only the QEMU process of a session is evidence.
 func (j *job) State(ending bool) protocol.Guest {
-	g := j.trueState()
-	if g == protocol.Running || g == protocol.Crashed && ending || j.a.p.hasLibvirt() { // QEMU's process shows the first two.
+	p, g := j.a.p, j.trueState()
+	if g == protocol.Running || g == protocol.Crashed && ending || p.hasLibvirt() { // QEMU's process shows the first two.
 		return g
 	}
-	return protocol.Unknown
+	if j.session.c == nil {
+		return protocol.Unknown
+	}
+	j.t.poll(endTimeout, p.hasLibvirt)
+	if g = j.trueState(); g == protocol.Running || g == protocol.Left || p.hasLibvirt() {
+		return g
+	}
+	return protocol.Crashed
 }
 
 func (j *job) trueState() protocol.Guest {

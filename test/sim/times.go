@@ -33,6 +33,7 @@ const (
 	hungTick       = 125 * time.Millisecond // a quarter
 	hungTicks      = 8
 	libvirtPoll    = 250 * time.Millisecond
+	endTimeout     = 5 * time.Second // as it is
 	disarmTimeout  = 5 * time.Second
 	// watchdog is how long a guest may stand still under a hamgr that runs: captureTimeout,
 	// and the start of an agent.
