@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -42,6 +44,22 @@ func TestOnlyTheLeaderWaitsBeforeItResigns(t *testing.T) {
 	if err := s.join(h1, "h2").start().Resign(canceled); err != nil {
 		t.Errorf("got %v, want a follower to return immediately", err)
 	}
+}
+
+func TestStepOfADepartureEndsAtItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, began := &departure{ctx: t.Context()}, time.Now()
+		err := d.Within(time.Second, func() error { return d.Sleep(time.Hour) })
+		if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took != time.Second {
+			t.Errorf("got %v after %v, want a timeout after 1 s", err, took)
+		}
+
+		d = &departure{ctx: t.Context()}
+		check.Must(t, d.Within(time.Hour, func() error { return d.Sleep(time.Second) }))
+		if d.ctx.Err() == nil {
+			t.Error("got a context that outlives its step")
+		}
+	})
 }
 
 // watchedStop is a Role that reports whether its node still leads when its parts are stopped.

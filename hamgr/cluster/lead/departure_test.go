@@ -49,6 +49,7 @@ func TestResignChoosesAHealthyManagerThatStays(t *testing.T) {
 		want   string
 	}{
 		"all are healthy": {func(*departing) {}, "h2 leads"},
+		"h1 hears itself": {func(d *departing) { d.hears("h1", detector.Alive, 1) }, "h2 leads"},
 		"h2 restarts":     {func(d *departing) { d.state.Nodes["h2"] = core.Node{Restarting: true} }, "h3 leads"},
 		"h2 shuts down":   {func(d *departing) { d.state.Nodes["h2"] = core.Node{Leaving: true} }, "h3 leads"},
 		"h2 is silent":    {func(d *departing) { d.hears("h2", detector.Silent, 1) }, "h3 leads"},
