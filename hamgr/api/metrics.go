@@ -2,9 +2,12 @@ package api
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -179,34 +182,34 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			gauge(fallbackDesc, yes(networks.Detoured), name)
 		}
 	}
-	waits := c.s.waits(st)
-	for name, p := range st.Protections {
+	waits, exposed := c.s.waits(st), c.exposure.count(st, time.Now())
+	for _, name := range slices.Sorted(maps.Keys(st.Protections)) { // The registry then has little to sort.
+		p, labels := st.Protections[name], prometheus.MakeLabelPairs(generationDesc, []string{name})
+		guestGauge := func(d *prometheus.Desc, v float64) { ch <- &guestSeries{desc: d, labels: labels, value: v} }
 		problems := func(kind problem.Kind) float64 { return count[subject{kind, name, ""}] }
 		gauge(protectionDesc, 1, name, p.Primary, p.Backup, string(shownPhase(p.Phase, waits[name])))
-		gauge(generationDesc, float64(p.Generation), name)
-		gauge(degradedDesc, problems(problem.Degraded), name)
+		guestGauge(generationDesc, float64(p.Generation))
+		guestGauge(degradedDesc, problems(problem.Degraded))
 		if p.Probe.URL != "" {
-			gauge(probeDesc, problems(problem.ProbeFailed), name)
+			guestGauge(probeDesc, problems(problem.ProbeFailed))
 		}
-		gauge(rehearsalDesc, problems(problem.Rehearsal), name)
+		guestGauge(rehearsalDesc, problems(problem.Rehearsal))
 		if !p.Rehearsed.IsZero() {
-			gauge(rehearsedDesc, float64(p.Rehearsed.Unix()), name)
+			guestGauge(rehearsedDesc, float64(p.Rehearsed.Unix()))
 		}
-		gauge(backupDesc, problems(problem.Backup), name)
+		guestGauge(backupDesc, problems(problem.Backup))
 		if !p.Backups.Succeeded.IsZero() {
-			gauge(backedUpDesc, float64(p.Backups.Succeeded.Unix()), name)
+			guestGauge(backedUpDesc, float64(p.Backups.Succeeded.Unix()))
 		}
-		gauge(mismatchDesc, problems(problem.Mismatch), name)
+		guestGauge(mismatchDesc, problems(problem.Mismatch))
 		if !p.Verified.Time.IsZero() {
-			gauge(verifiedDesc, float64(p.Verified.Time.Unix()), name)
-			gauge(verifiedOKDesc, yes(p.Verified.Clean()), name)
+			guestGauge(verifiedDesc, float64(p.Verified.Time.Unix()))
+			guestGauge(verifiedOKDesc, yes(p.Verified.Clean()))
 		}
-		gauge(togetherDesc, problems(problem.Together), name)
-		gauge(suspendedDesc, yes(p.Suspended), name)
-		gauge(copiesDesc, problems(problem.Duplicate), name)
-	}
-	for name, t := range c.exposure.count(st, time.Now()) {
-		ch <- prometheus.MustNewConstMetric(exposedDesc, prometheus.CounterValue, t.total.Seconds(), name)
+		guestGauge(togetherDesc, problems(problem.Together))
+		guestGauge(suspendedDesc, yes(p.Suspended))
+		guestGauge(copiesDesc, problems(problem.Duplicate))
+		ch <- &guestSeries{desc: exposedDesc, labels: labels, value: exposed[name].total.Seconds(), counter: true}
 	}
 	for _, x := range c.s.AddOns {
 		x.Metrics(st, c.s.Host, gauge, counter)
@@ -244,6 +247,27 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(keptDesc, float64(x.InputKept), name)
 		counter(lostDesc, x.InputDropped+x.InputMissing+x.InputOverBudget, name)
 	}
+}
+
+// guestSeries is a gauge or counter whose only label is the guest's name. All series of a guest share that label,
+// because allocating and reading a copy for each is much of the cost of a large site's metrics.
+type guestSeries struct {
+	desc    *prometheus.Desc
+	labels  []*dto.LabelPair
+	value   float64
+	counter bool
+}
+
+func (g *guestSeries) Desc() *prometheus.Desc { return g.desc }
+
+func (g *guestSeries) Write(out *dto.Metric) error {
+	out.Label = g.labels
+	if g.counter {
+		out.Counter = &dto.Counter{Value: &g.value}
+	} else {
+		out.Gauge = &dto.Gauge{Value: &g.value}
+	}
+	return nil
 }
 
 func collectSteps(ch chan<- prometheus.Metric, guest string, steps apiv1.CheckpointSteps) {

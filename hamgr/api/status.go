@@ -53,7 +53,7 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	st := stored.WithoutRemovedHosts()
 	out := apiv1.Status{
 		Node: s.Node, Stale: stale, EventsSince: st.EventsSince(), Parts: st.Parts,
-		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Protections: []apiv1.ProtectionStatus{}, Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
+		Leader: leader, Index: index, Nodes: s.lastKnownNodes(st, stale), Unprotected: unprotected(st), OlderDisks: olderDisksOf(st),
 		ScaleGroups: slices.Sorted(maps.Keys(st.ScaleGroups)), Warning: s.managersOf(st).Warning, Network: s.Network.Faults(),
 	}
 	if s.PendingReturn != nil {
@@ -73,6 +73,7 @@ func (s *Server) collectStatus(askHosts bool) apiv1.Status {
 	} else {
 		stats = map[string]map[string]apiv1.Stats{s.Node: s.Host.Stats()}
 	}
+	out.Protections = make([]apiv1.ProtectionStatus, 0, len(st.Protections))
 	for _, name := range slices.Sorted(maps.Keys(st.Protections)) {
 		out.Protections = append(out.Protections, guestEntry(stored, st.Protections[name], stats))
 	}

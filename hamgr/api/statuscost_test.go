@@ -3,13 +3,21 @@ package api
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"strings"
 	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // unchangingCluster is led by h0. It implements only what status and metrics need.
@@ -71,6 +79,66 @@ func TestStatusAndMetricsGrowNoFasterThanTheGuests(t *testing.T) {
 		if small, large := perGuest(8, 200), perGuest(32, 2000); large > small {
 			t.Errorf("%s: got %.0f allocations for each of 2,000 guests, and %.0f for each of 200", path, large, small)
 		}
+	}
+}
+
+// The registry sorts each metric's series. With thousands of guests, that is expensive unless they are in order.
+func TestSeriesOfGuestsAreSortedAndShareTheirLabels(t *testing.T) {
+	s, v := largeCluster(30, "healthy")
+	metrics := make(chan prometheus.Metric, 1000)
+	(&collector{s: serverOf(&unchangingCluster{state: s}, v)}).Collect(metrics)
+	close(metrics)
+
+	guests, labels := map[*prometheus.Desc][]string{}, map[*dto.LabelPair]bool{}
+	for m := range metrics {
+		if d := m.Desc(); d == generationDesc || d == exposedDesc {
+			var out dto.Metric
+			check.Must(t, m.Write(&out))
+			guests[d], labels[out.Label[0]] = append(guests[d], out.Label[0].GetValue()), true
+		}
+	}
+	want := slices.Sorted(maps.Keys(s.Protections))
+	if !slices.Equal(guests[generationDesc], want) || !slices.Equal(guests[exposedDesc], want) || len(labels) != len(want) {
+		t.Errorf("got %v and %v with %d labels, want %v with one label for each",
+			guests[generationDesc], guests[exposedDesc], len(labels), want)
+	}
+}
+
+func TestMetricsOfEachGuest(t *testing.T) {
+	s, v := largeCluster(2, "healthy")
+	p := s.Protections["g1"]
+	p.Generation, p.Suspended, p.Probe.URL = 7, true, "http://127.0.0.1/"
+	p.Rehearsed, p.Backups.Succeeded, p.Verified.Time = time.Unix(11, 0), time.Unix(12, 0), time.Unix(13, 0)
+	s.Protections["g1"] = p
+	server, w := serverOf(&unchangingCluster{state: s}, v), httptest.NewRecorder()
+	server.Handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	text := w.Body.String()
+
+	for name, c := range map[string]struct {
+		value    string // of g1
+		optional bool
+	}{
+		"generation": {"7", false}, "degraded": {"", false}, "rehearsal_failed": {"0", false},
+		"backup_problem": {"0", false}, "replica_mismatch": {"0", false}, "together": {"0", false},
+		"suspended": {"1", false}, "other_copies": {"0", false}, "exposed_seconds_total": {"0", false},
+		"probe_failed": {"0", true}, "rehearsed_timestamp_seconds": {"11", true}, "verification_clean": {"", true},
+		"backup_timestamp_seconds": {"12", true}, "verified_timestamp_seconds": {"13", true},
+	} {
+		name, kind := "hamgr_protection_"+name, "gauge"
+		if strings.HasSuffix(name, "_total") {
+			kind = "counter"
+		}
+		if !strings.Contains(text, name+`{domain="g1"} `+c.value) || !strings.Contains(text, "TYPE "+name+" "+kind) ||
+			strings.Contains(text, name+`{domain="g0"}`) == c.optional {
+			t.Errorf("want the %s %s with %+v in:\n%s", kind, name, c, text)
+		}
+	}
+}
+
+func TestStatusAllocatesItsListOfGuestsOnce(t *testing.T) {
+	s, v := largeCluster(20, "healthy")
+	if list := serverOf(&unchangingCluster{state: s}, v).collectStatus(false).Protections; cap(list) != 20 {
+		t.Errorf("got a capacity of %d for 20 guests", cap(list))
 	}
 }
 
