@@ -23,12 +23,14 @@ const (
 // limited returns h with a limit of its own. kind names its requests in the plural. Older commands and other HTTP clients
 // would fail instead of repeating a request, so theirs only wait in the queue.
 func (s *Server) limited(kind string, h handler) handler {
-	return s.limitedFor(func(r *http.Request) bool { return r.Header.Get(apiv1.Repeats) != "" }, kind, h)
+	return s.limitedFor(willRepeat, maxBulkRequests, kind, h)
 }
 
-// limitedFor is limited with another test for the requests that may be refused.
-func (s *Server) limitedFor(repeats func(*http.Request) bool, kind string, h handler) handler {
-	slots := make(chan struct{}, maxBulkRequests)
+func willRepeat(r *http.Request) bool { return r.Header.Get(apiv1.Repeats) != "" }
+
+// limitedFor is limited with another limit, and another test for the requests that may be refused.
+func (s *Server) limitedFor(repeats func(*http.Request) bool, limit int, kind string, h handler) handler {
+	slots := make(chan struct{}, limit)
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		select {
 		case slots <- struct{}{}:
@@ -41,7 +43,7 @@ func (s *Server) limitedFor(repeats func(*http.Request) bool, kind string, h han
 				return h(r, in)
 			}
 			return nil, apiv1.Failure(apiv1.CodeUnreachable, "nothing was changed; try again later",
-				"the leader %s is busy with %d other %s", s.Node, maxBulkRequests, kind).WithDetail(apiv1.DetailBusy)
+				"the leader %s is busy with %d other %s", s.Node, limit, kind).WithDetail(apiv1.DetailBusy)
 		}
 	}
 }
@@ -61,10 +63,23 @@ func (s *Server) limitingStarts(h handler) handler {
 	}
 }
 
+// limitingPlans gives the plans for shutdowns a queue of their own, in which they take turns, because all hosts of a site
+// may ask at once. Each host waits only a moment for its plan, so most of them are never made.
+func (s *Server) limitingPlans(h handler) handler {
+	shutdowns, others := s.limitedFor(willRepeat, 1, "plan for a shutdown", h), s.limited("plans", h)
+	return func(r *http.Request, in json.RawMessage) (any, error) {
+		var q apiv1.Work
+		if json.Unmarshal(in, &q) == nil && q.UntilRestart {
+			return shutdowns(r, in)
+		}
+		return others(r, in)
+	}
+}
+
 // limitingClaims limits the requests for claims to backups, which older commands repeat too. The end of a claim is
 // exempt, because an older command would not repeat that, and another host would then repeat the backup.
 func (s *Server) limitingClaims(h handler) handler {
-	limited := s.limitedFor(func(*http.Request) bool { return true }, "claims to backups", h)
+	limited := s.limitedFor(func(*http.Request) bool { return true }, maxBulkRequests, "claims to backups", h)
 	return func(r *http.Request, in json.RawMessage) (any, error) {
 		var q apiv1.BackupClaimRequest
 		if json.Unmarshal(in, &q) == nil && q.End {

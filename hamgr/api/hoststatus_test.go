@@ -229,32 +229,131 @@ func TestWaitingDrainIgnoresOtherHostsGuests(t *testing.T) {
 
 func TestPlansForShutdownsTakeTurns(t *testing.T) {
 	w := newWorld(t, "h1", "h1", "h2")
-	server, entered, release := w.nodes["h1"].server, make(chan struct{}), make(chan struct{})
+	entered := make(chan struct{})
+	held, release := context.WithCancel(t.Context())
+	defer release()
 	var calls atomic.Int64
-	server.PendingReturn = func() string { // Each plan calls this once.
+	w.nodes["h1"].server.PendingReturn = func() string { // Each plan calls this once.
 		if calls.Add(1) == 1 {
 			close(entered)
-			check.Receive(t, release, "the end of the other requests")
+			<-held.Done()
 		}
 		return ""
 	}
-	planner := server.planner()
-	plan := func(ctx context.Context, shutdown bool) error {
-		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/plan", nil)
-		_, err := planner(r, apiv1.Work{Drain: "h2", UntilRestart: shutdown})
+	plan := func(shutdown, repeats bool) error {
+		c := w.client("h1")
+		c.Repeats = repeats
+		work := fmt.Sprintf(`{"drain": "h2", "until_restart": %v}`, shutdown)
+		_, err := c.SendOn(t.Context(), http.MethodPost, "/v1/plan", json.RawMessage(work), new(json.RawMessage))
 		return err
 	}
 	first := make(chan error, 1)
-	go func() { first <- plan(t.Context(), true) }()
+	go func() { first <- plan(true, true) }()
 	check.Receive(t, entered, "the first plan")
 
-	abandoned, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := plan(abandoned, true); apiv1.DetailOf(err) != apiv1.DetailBusy || calls.Load() != 1 {
-		t.Errorf("got %v and %d plans, want no plan for a host that has stopped waiting", err, calls.Load())
+	if err := plan(true, true); apiv1.DetailOf(err) != apiv1.DetailBusy || calls.Load() != 1 {
+		t.Errorf("got %v and %d plans, want no second plan for a shutdown", err, calls.Load())
 	}
-	check.Must(t, plan(t.Context(), false))
-	close(release)
+	if err := plan(true, false); err != nil {
+		t.Errorf("got %v, want a plan for a client that would not repeat its request", err)
+	}
+	check.Must(t, plan(false, true))
+	release()
 	check.Must(t, check.Receive(t, first, "the end of the first plan"))
-	check.Must(t, plan(t.Context(), true))
+	check.Must(t, plan(true, true))
+}
+
+// laggingCluster applies its pending state as soon as somebody waits for a change.
+type laggingCluster struct {
+	*unchangingCluster
+	pending core.State
+	leader  string
+	stale   *apiv1.Stale
+}
+
+func (c *laggingCluster) Leader() (name, addr string) { return c.leader, "" }
+func (c *laggingCluster) LastKnown() core.State       { return c.state }
+func (c *laggingCluster) Stale() *apiv1.Stale         { return c.stale }
+
+func (c *laggingCluster) Watch() (<-chan struct{}, func()) {
+	c.state = c.pending
+	return nil, func() {}
+}
+
+// laggingServer returns the API of h0, which runs the only guest g0.
+func laggingServer() (*Server, *laggingCluster) {
+	s, v := largeCluster(1, "healthy")
+	s.Index = 9
+	c := &laggingCluster{unchangingCluster: &unchangingCluster{state: s}, pending: s, leader: "h1"}
+	server := serverOf(c.unchangingCluster, v)
+	server.Cluster = c
+	return server, c
+}
+
+func TestWaitingDrainNoticesANewLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, c := laggingServer()
+		current := server.followHost(&http.Request{URL: &url.URL{}}, "h0")
+		current()
+		c.leader = "h2"
+		if got := current().Leader; got != "h2" {
+			t.Errorf("got the leader %s, want h2", got)
+		}
+	})
+}
+
+func TestHostStatusSaysThatItIsStale(t *testing.T) {
+	server, c := laggingServer()
+	c.stale = &apiv1.Stale{Reason: "no leader"}
+	if st := server.hostStatus("h0"); st.Stale != c.stale || !st.Nodes[0].Stale || !st.Nodes[1].Stale {
+		t.Errorf("got %+v, want a stale status with stale nodes", st)
+	}
+}
+
+// The command reads the node's own state after a drain. A drain that goes on must not wait for that state.
+func TestOnlyAnEmptyHostWaitsForTheLeadersState(t *testing.T) {
+	for host, empty := range map[string]bool{"h0": false, "h5": true} {
+		synctest.Test(t, func(t *testing.T) {
+			server, c := laggingServer()
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil)
+			r.SetPathValue("node", host)
+			evaluate, err := server.drained(r)
+			check.Must(t, err)
+			_, _, err = evaluate()
+			check.Must(t, err)
+
+			c.state.Index-- // The collected status is now ahead of the node, as one from the leader can be.
+			_, final, err := evaluate()
+			if caughtUp := c.state.Index == c.pending.Index; err != nil || final != empty || caughtUp != empty {
+				t.Errorf("%s: got final %v, caught up %v and %v, want %v twice", host, final, caughtUp, err, empty)
+			}
+		})
+	}
+}
+
+// The host cannot say what it runs, so each guest that it is asked about counts as a copy.
+func TestNodeThatLagsFindsTheCopiesOfGuestsThatItDoesNotKnowYet(t *testing.T) {
+	server, c := laggingServer()
+	leaders := server.hostStatus("h0")
+	c.state = core.State{}
+	if got := fmt.Sprint(server.copiesOn("h0", leaders)); got != "[a copy of g0]" {
+		t.Errorf("got %s, want a copy of g0", got)
+	}
+}
+
+func TestAdvisoryProblemsAreHiddenFromNodesOnlyDuringAnUpgrade(t *testing.T) {
+	for _, upgrading := range []bool{false, true} {
+		server, c := laggingServer()
+		server.PendingReturn = func() string { return "h1 and h2" } // This problem is advisory.
+		if upgrading {
+			c.state.Nodes["h9"] = core.Node{Name: "h9", Version: "older"}
+		}
+		out, err := server.statusForNodes()
+		check.Must(t, err)
+		var st apiv1.Status
+		check.Must(t, json.Unmarshal(out.(encoded).text, &st))
+		if slices.ContainsFunc(st.Problems, func(p apiv1.Problem) bool { return p.Advisory }) == upgrading {
+			t.Errorf("upgrading %v: got %+v", upgrading, st.Problems)
+		}
+	}
 }

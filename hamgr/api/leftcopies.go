@@ -19,9 +19,11 @@ func (s *Server) copiesOn(node string, st apiv1.Status) (left []string) {
 	if slices.ContainsFunc(st.Nodes, down) {
 		return nil
 	}
+	// st lacks the guests that have left the node, so their names come from this node's own state.
+	s.catchUp(context.Background(), st.Index, catchUpTimeout)
 	ctx, cancel := context.WithTimeout(context.Background(), copiesTimeout)
 	defer cancel()
-	for _, p := range s.lastKnown().Protections { // st lacks the guests that have left the node.
+	for _, p := range s.lastKnown().Protections {
 		if p.Function { // A network function's program stays on the host as a backup.
 			continue
 		}

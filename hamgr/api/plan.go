@@ -32,24 +32,10 @@ type preview struct {
 	to string
 }
 
-// planner returns the handler for plans. Those for shutdowns take turns, because all hosts of a site may ask at once.
-// Each host waits only a moment for its plan, so most of them are never made.
-func (s *Server) planner() func(*http.Request, apiv1.Work) (any, error) {
-	turn := make(chan struct{}, 1)
-	return func(r *http.Request, q apiv1.Work) (any, error) {
-		ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
-		defer cancel()
-		if q.UntilRestart {
-			select {
-			case turn <- struct{}{}:
-				defer func() { <-turn }()
-			case <-ctx.Done():
-				return nil, apiv1.Failure(apiv1.CodeUnreachable, "try again later",
-					"the leader %s is busy with the plans of other hosts", s.Node).WithDetail(apiv1.DetailBusy)
-			}
-		}
-		return s.predict(ctx, q)
-	}
+func (s *Server) plan(r *http.Request, q apiv1.Work) (any, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)
+	defer cancel()
+	return s.predict(ctx, q)
 }
 
 // predict returns what the work would do to each guest that it affects.

@@ -32,7 +32,7 @@ func (s *Server) routes() []route {
 			"[]core.HostDeath: Predict how the failure of each host would affect its guests."},
 		{"GET /v1/if-network-fails", apiv1.Viewer, s.orStale(s.ifNetworkFails, s.noForecast),
 			"NetworkImpact: Predict how a failure of the management network would affect the guests."},
-		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(s.limited("plans", taking(s.planner()))),
+		{"POST /v1/plan", apiv1.Viewer, s.onAnyLeader(s.limitingPlans(taking(s.plan))),
 			"Work -> []core.GuestPlan: Predict what a drain, a move or a balance would do to each guest. " +
 				"Nothing is changed."},
 		{"GET /v1/history", apiv1.Viewer, answer(s.history),
