@@ -1,6 +1,7 @@
 package move
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/commandtest"
@@ -50,6 +52,7 @@ func TestShutdownDoesNotAskTheLeaderForTheWholeStatus(t *testing.T) {
 		"drain --until-restart":    "[host= local]",
 		"drain h1 --until-restart": "[host=h1 local]",
 		"drain h1":                 "[ ]",
+		"drain h1 --wait=false":    "[ local]",
 	} {
 		n := newNode(t)
 		n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
@@ -67,5 +70,30 @@ func TestShutdownDoesNotAskTheLeaderForTheWholeStatus(t *testing.T) {
 		if got := fmt.Sprint(queries); code != 0 || got != want {
 			t.Errorf("%s: got the exit code %d and the queries %s, want 0 and %s", args, code, got, want)
 		}
+	}
+}
+
+func TestRemoteClientDrainsOnlyANamedHost(t *testing.T) {
+	n := commandtest.New(t, func(ctx context.Context, args []string, out, errOut io.Writer) int {
+		a := &command.App{ClientOnly: true, Out: out, ErrOut: errOut}
+		return a.Run(ctx, a.Root(AllCommands), args)
+	})
+	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Index: 9}}
+	n.Want(t, 2, "", "this machine is not part of the cluster", "drain", "--until-restart")
+	n.Want(t, 0, "h1 is drained", "", "drain", "h1")
+}
+
+func TestShutdownWarnsIfItCannotCheckTheReplicas(t *testing.T) {
+	for cause, last := range map[string]any{
+		"hamgr on h1 has not loaded": apiv1.Status{Node: "h1"},
+		"the disk has failed":        apiv1.Failure(apiv1.CodeFailed, "", "the disk has failed"),
+	} {
+		n := newNode(t)
+		n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
+		n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
+		n.Answers["GET /v1/status"] = []any{apiv1.Status{Node: "h1", Index: 9}, last}
+		n.Want(t, 0, "h1 is drained", "protected again: "+cause, "drain", "--until-restart")
 	}
 }
