@@ -192,6 +192,26 @@ func TestHostStatusExplainsOnlyItsOwnDrain(t *testing.T) {
 	}
 }
 
+func TestOnlyAManagerExplainsWhyAHostIsNotEmptied(t *testing.T) {
+	for _, c := range []struct {
+		manager string
+		node    core.Node
+		want    bool
+	}{
+		{"h0", core.Node{Name: "h0", Drained: true}, true},
+		{"h0", core.Node{Name: "h0"}, false},
+		{"h1", core.Node{Name: "h0", Drained: true}, false},
+	} {
+		s, v := largeCluster(1, "healthy")
+		p := s.Protections["g0"]
+		p.Seed.Host, p.Seed.Problem = "h2", "the disk is full"
+		s.Protections["g0"], s.Managers, s.Nodes["h0"] = p, map[string]string{c.manager: ""}, c.node
+		if got := serverOf(&unchangingCluster{state: s}, v).nodeList(s)[0].Stays; (len(got) > 0) != c.want {
+			t.Errorf("%+v: got the reasons %q", c, got)
+		}
+	}
+}
+
 func TestWaitingDrainIgnoresOtherHostsGuests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, v := largeCluster(2, "healthy")
