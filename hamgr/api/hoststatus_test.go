@@ -236,7 +236,7 @@ func TestWaitingDrainIgnoresOtherHostsGuests(t *testing.T) {
 			{"its own guest", func() { place("g0", "h0") }, true},
 			{"the host", func() { c.state.Nodes["h0"] = core.Node{Name: "h0", Leaving: true} }, true},
 			{"a moment", func() { time.Sleep(drainRefresh - 1) }, false},
-			{"the whole interval", func() { time.Sleep(1) }, true},
+			{"the whole interval", func() { time.Sleep(time.Nanosecond) }, true},
 		} {
 			c.state.Index++
 			step.change()
