@@ -95,8 +95,9 @@ type readResult struct {
 	failed error
 }
 
-// read reads the blocks that match from a disk in parallel, and passes them to take in order.
-func (r *sumRequest) read(disk io.ReaderAt, match func(i int) bool, take func(readResult) error) error {
+// read reads the blocks that match from a disk in parallel, and passes them to take in order. The blocks of one call
+// are adjacent, both on the disk and in memory.
+func (r *sumRequest) read(disk io.ReaderAt, match func(i int) bool, take func([]readResult) error) error {
 	const atOnce = inflight.RequestSize / wire.SumBlock
 	for from, to := range r.runs(match) {
 		for ; from < to; from += atOnce {
@@ -111,12 +112,7 @@ func (r *sumRequest) read(disk io.ReaderAt, match func(i int) bool, take func(re
 				return nil
 			}, func() error {
 				defer buffers.Put(buf)
-				for _, b := range blocks {
-					if err := take(b); err != nil {
-						return err
-					}
-				}
-				return nil
+				return take(blocks)
 			})
 			if err != nil {
 				return err
@@ -145,9 +141,13 @@ func (r *sumRequest) readBlocks(disk io.ReaderAt, from, to int) (buf []byte, blo
 
 // verify accepts those of some blocks that already have the right checksum in the new file.
 func (r *sumRequest) verify(match func(i int) bool) error {
-	return r.read(r.file, func(i int) bool { return match(i) && r.q.Sums[i] != wire.Unchanged }, func(b readResult) error {
-		r.missing[b.index] = !b.equal
-		return b.failed
+	return r.read(r.file, func(i int) bool { return match(i) && r.q.Sums[i] != wire.Unchanged }, func(blocks []readResult) error {
+		for _, b := range blocks {
+			if r.missing[b.index] = !b.equal; b.failed != nil {
+				return b.failed
+			}
+		}
+		return nil
 	})
 }
 
@@ -167,6 +167,7 @@ func (r *sumRequest) takeOlder() error {
 	if err := r.copy(func(i int) bool { return r.pending(i) && !cloned[i] }); err != nil {
 		return err
 	}
+	r.evictOlder()
 	if CheckVersions(r.versions) != nil { // somebody has changed the older disk, perhaps during this request
 		r.broken[r.q.Disk] = true
 		for i := range r.missing {
@@ -174,6 +175,15 @@ func (r *sumRequest) takeOlder() error {
 		}
 	}
 	return nil
+}
+
+// evictOlder drops the request's range of the older disk from the page cache, because it is read only once. The copy then
+// reuses those pages, instead of displacing twice its size from the host's memory.
+func (r *sumRequest) evictOlder() {
+	if source, isFile := r.older[r.q.Disk].(*os.File); isFile {
+		at, length := r.span(0, len(r.missing))
+		_ = control(source, "fadvise", func(fd int) error { return unix.Fadvise(fd, at, length, unix.FADV_DONTNEED) })
+	}
 }
 
 // clone shares a range with the older disk, and reports whether that has worked.
@@ -205,33 +215,55 @@ func (r *sumRequest) acceptClones(cloned []bool) {
 // copy writes those of some blocks that are right on the older disk.
 func (r *sumRequest) copy(match func(i int) bool) error {
 	disk := r.q.Disk
-	return r.read(r.older[disk], func(i int) bool { return match(i) && !r.broken[disk] }, func(b readResult) error {
-		if b.failed != nil && !errors.Is(b.failed, io.EOF) {
-			r.broken[disk] = true
-		}
-		if r.broken[disk] || b.data == nil || !b.equal && !r.trusts(b.index) {
-			return nil
-		}
-		if err := r.write(b.data, b.at); err != nil {
-			return err
-		}
-		r.missing[b.index] = false
-		return nil
-	})
+	return r.read(r.older[disk], func(i int) bool { return match(i) && !r.broken[disk] }, r.writeRight)
 }
 
-// write writes a block unless the file has it already.
-func (r *sumRequest) write(block []byte, at int64) error {
+// writeRight writes the right ones of some adjacent blocks of the older disk. Neighbours share one write, which costs less.
+func (r *sumRequest) writeRight(blocks []readResult) error {
+	var run readResult // the blocks that are not written yet
+	flush := func() error {
+		if len(run.data) == 0 {
+			return nil
+		}
+		r.pacer.recordLocal(r.q.Disk, uint64(run.at), uint64(len(run.data)))
+		_, err := r.file.WriteAt(run.data, run.at)
+		return err
+	}
+
+	for _, b := range blocks {
+		if b.failed != nil && !errors.Is(b.failed, io.EOF) {
+			r.broken[r.q.Disk] = true
+		}
+		if r.broken[r.q.Disk] || b.data == nil || !b.equal && !r.trusts(b.index) {
+			continue
+		}
+		r.missing[b.index] = false // An error fails the whole request.
+		switch done, err := r.supplyWithoutWrite(b.data, b.at); {
+		case err != nil:
+			return err
+		case done:
+		case len(run.data) > 0 && b.at == run.at+int64(len(run.data)):
+			run.data = run.data[:len(run.data)+len(b.data)]
+		default:
+			if err := flush(); err != nil {
+				return err
+			}
+			run = b
+		}
+	}
+	return flush()
+}
+
+// supplyWithoutWrite handles a block that the file already has, or that is all zeroes, and reports whether it was one.
+func (r *sumRequest) supplyWithoutWrite(block []byte, at int64) (done bool, err error) {
 	if r.continued {
 		current := make([]byte, len(block))
 		if _, err := r.file.ReadAt(current, at); err != nil || bytes.Equal(current, block) {
-			return err
+			return true, err
 		}
 	}
-	if wire.IsZero(block) {
-		return r.file.punch(at, int64(len(block)))
+	if !wire.IsZero(block) {
+		return false, nil
 	}
-	r.pacer.recordLocal(r.q.Disk, uint64(at), uint64(len(block)))
-	_, err := r.file.WriteAt(block, at)
-	return err
+	return true, r.file.punch(at, int64(len(block)))
 }

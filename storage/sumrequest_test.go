@@ -126,3 +126,54 @@ func TestClonedBlocksThatDifferAreReadOnce(t *testing.T) {
 		wantDiffer(t, d, q, slices.Repeat([]bool{true}, len(q.Sums))...)
 	})
 }
+
+// The third block is a hole, and the fifth differs from the primary's.
+func TestAdjacentOlderBlocksShareAWriteAndLeaveTheCache(t *testing.T) {
+	d, _ := newFromImage(t, filledBlocks(1, 2, 0, 3, 4, 5, 6))
+	d.compare.noClone[0] = true
+	q := sumsOf(filledBlocks(1, 2, 0, 3, 9, 5, 6))
+	q.Sums[2] = wire.Unchanged
+	r := &sumRequest{q: q, comparison: d.compare, file: d.files[0], size: 7 * Block}
+
+	var written, evicted [][2]uint64 // the first block and the number of blocks
+	var err error
+	check.Must(t, inject.Calls([]int32{unix.SYS_PWRITE64, unix.SYS_FADVISE64}, func(n inject.Notification) unix.Errno {
+		if n.Call == unix.SYS_PWRITE64 {
+			written = append(written, [2]uint64{n.Args[3] / Block, n.Args[2] / Block})
+		} else if n.Args[0] == uint64(d.compare.older[0].(*os.File).Fd()) && n.Args[3] == unix.FADV_DONTNEED {
+			evicted = append(evicted, [2]uint64{n.Args[1] / Block, n.Args[2] / Block})
+		}
+		return 0
+	}, func() { err = r.answer() }))
+	check.Must(t, err)
+
+	if want := [][2]uint64{{0, 2}, {3, 1}, {5, 2}}; !slices.Equal(written, want) {
+		t.Errorf("got the writes %v, want %v", written, want)
+	}
+	if want := [][2]uint64{{0, 7}}; !slices.Equal(evicted, want) {
+		t.Errorf("got the evictions %v, want %v", evicted, want)
+	}
+	if want := []bool{false, false, false, false, true, false, false}; !slices.Equal(r.missing, want) {
+		t.Errorf("got missing = %v, want %v", r.missing, want)
+	}
+	got := make([]byte, 7*Block)
+	if _, err := r.file.ReadAt(got, 0); err != nil || !bytes.Equal(got, filledBlocks(1, 2, 0, 3, 0, 5, 6)) {
+		t.Errorf("the replica has the wrong blocks (%v)", err)
+	}
+}
+
+func TestFailedWriteBeforeAGapEndsTheRequest(t *testing.T) {
+	older := &countedOlder{content: filledBlocks(1, 2, 3)}
+	d, writes := newFromOlder(t, 3*Block, older), 0
+	r := &sumRequest{q: sumsOf(filledBlocks(1, 9, 3)), comparison: d.compare, file: d.files[0], size: 3 * Block}
+	var err error
+	check.Must(t, inject.Calls([]int32{unix.SYS_PWRITE64}, func(inject.Notification) unix.Errno {
+		if writes++; writes == 1 {
+			return unix.EIO
+		}
+		return 0
+	}, func() { err = r.answer() }))
+	if !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v after %d writes, want EIO", err, writes)
+	}
+}
