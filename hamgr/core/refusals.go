@@ -29,6 +29,11 @@ func (p Protection) refusedBy(node string, now time.Time) bool {
 
 // refusalsCount reports whether the backoff after the latest refusal is still running.
 func (p Protection) refusalsCount(now time.Time) bool {
+	return within(p.RefusalBackoff(), p.RefusedAt, now)
+}
+
+// RefusalBackoff returns how long after RefusedAt the hosts in Refused are not chosen for the guest.
+func (p Protection) RefusalBackoff() time.Duration {
 	rounds := max(0, p.Refusals-1) / max(1, len(p.Refused))
-	return within(refusalBackoff<<min(rounds, maxBackoffDoublings), p.RefusedAt, now)
+	return refusalBackoff << min(rounds, maxBackoffDoublings)
 }

@@ -33,6 +33,8 @@ type vm struct {
 	givenUp  *protocol.Copy // the replica that planned work has given up, until the guest is protected again
 	watch    *watch         // nil until the availability check begins
 	twin     *twin          // nil until the comparison begins
+
+	backoff time.Duration // the longest backoff after refusals since the faults ended
 }
 
 type branch struct {

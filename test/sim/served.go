@@ -18,6 +18,7 @@ func (w *World) settled() bool {
 		w.well = 0
 		return false
 	}
+	w.noteBackoffs()
 	if why := w.miscast(); why != "" {
 		if w.well = 0; w.now > w.healed+patience {
 			w.harmed(Unserved, "%s after the last fault: %s", ms(w.now-w.healed), why)
@@ -34,7 +35,7 @@ func (w *World) settled() bool {
 			continue
 		}
 		w.well = 0
-		if w.now > w.healed+patience {
+		if w.now > w.healed+g.backoff+patience {
 			w.harmed(Unserved, "%s, %s after the last fault: %s", domains[i], ms(w.now-w.healed), why)
 		}
 		return false
@@ -59,6 +60,16 @@ func (w *World) settled() bool {
 		}
 	}
 	return true
+}
+
+// noteBackoffs gives more time to each guest that hosts have refused. The leader cannot know that their fault has ended,
+// so it asks them again only after the backoff.
+func (w *World) noteBackoffs() {
+	for _, g := range w.vms {
+		if p := w.ledger.newest().s.Protections[domains[g.id]]; len(p.Refused) > 0 {
+			g.backoff = max(g.backoff, p.RefusalBackoff())
+		}
+	}
 }
 
 // left is I7: nothing half-done stays behind.
