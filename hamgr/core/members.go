@@ -96,7 +96,7 @@ func SetManagers(s *State, index uint64, managers map[string]string) {
 		return
 	}
 	if !slices.Equal(s.Voters(), slices.Sorted(maps.Keys(managers))) {
-		s.ManagersIndex = index
+		s.ManagersIndex, s.HandingOver = index, len(managers) == 2 && s.onlyManagerRetires()
 	}
 	s.Managers = maps.Clone(managers)
 }

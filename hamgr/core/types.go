@@ -311,6 +311,11 @@ type State struct {
 	// AutoManagers says that the cluster chooses its managers by itself (voters.go).
 	AutoManagers bool `json:"auto_managers,omitempty"`
 
+	// HandingOver says that the second of two hosts got its vote only to replace the first, so that one of the two votes
+	// must go even if the first host stays. Every change of the managers sets or clears it. Only the leader's choice of
+	// managers reads it, so older nodes can ignore it.
+	HandingOver bool `json:"handing_over,omitempty"`
+
 	// ScaleGroups are guests that serve one network function together, by the group's name.
 	ScaleGroups map[string]ScaleGroup `json:"scale_groups,omitempty"`
 

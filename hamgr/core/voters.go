@@ -38,16 +38,22 @@ func (d *decider) managers() {
 	}
 }
 
-// ManagersWanted returns the number of managers that the cluster aims for. Two hosts without a witness have one,
-// because with two the failure of either host would end the quorum.
+// ManagersWanted returns the number of managers that the cluster aims for.
 func (s State) ManagersWanted() int {
-	switch hosts := len(s.Hosts()); {
-	case hosts >= largeClusterHosts:
+	if len(s.Hosts()) >= largeClusterHosts {
 		return largeClusterManagers
-	case hosts == 2 && len(s.Nodes) == 2:
-		return 1
 	}
 	return defaultManagers
+}
+
+// onlyManagerRetires reports whether there are just two hosts, whose only manager is drained or shutting down. A second
+// vote is then part of a handover. At any other time it is an operator's choice, which the cluster keeps.
+func (s State) onlyManagerRetires() bool {
+	if len(s.Managers) != 1 || len(s.Nodes) != 2 || s.HasWitness() {
+		return false
+	}
+	n := s.Nodes[s.Voters()[0]]
+	return n.Leaving || n.Drained
 }
 
 // electorate summarizes the current managers, and the hosts that could become managers.
@@ -175,7 +181,7 @@ func (d *decider) nextVote() (c Command) {
 		return remove(e.retiring.Name, e.alive-1, e.retiring.Name+" is "+retiring)
 	case e.retiring.Name != "" && spare:
 		return add("in place of " + e.retiring.Name + ", which is " + retiring)
-	case even && total > want:
+	case even && (total > want || d.state.HandingOver):
 		return remove(e.surplusVoter(d), e.alive-1, "an odd number of managers is enough")
 	}
 	return Command{}

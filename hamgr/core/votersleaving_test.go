@@ -71,9 +71,11 @@ func (s *votingSite) step() Command {
 		return Command{}
 	}
 	c := d.out[0]
-	if s.Managers[c.Node.Name] = c.Node.Name; c.Kind == ManagerRemoved {
-		delete(s.Managers, c.Node.Name)
+	managers := with(s.Managers, c.Node.Name, c.Node.Name)
+	if c.Kind == ManagerRemoved {
+		delete(managers, c.Node.Name)
 	}
+	SetManagers(&s.State, s.Index+1, managers)
 	return c
 }
 
@@ -161,16 +163,39 @@ func TestInterruptedHandoverLeavesTwoHostsWithOneManager(t *testing.T) {
 	}
 }
 
-func TestNumberOfManagersWanted(t *testing.T) {
-	for _, c := range []struct {
-		nodes     int
-		witnesses string
-		want      int
-	}{{2, "", 1}, {2, "h2", 3}, {3, "h3", 3}, {3, "", 3}, {7, "h7", 3}, {7, "", 5}} {
-		s := newVotingSite(c.nodes, "h1")
-		s.change(c.witnesses, func(n *Node) { n.Witness = true })
-		if got := s.ManagersWanted(); got != c.want {
-			t.Errorf("%d nodes with the witnesses %q: got %d, want %d", c.nodes, c.witnesses, got, c.want)
+func TestSecondManagerThatAnOperatorAddedStays(t *testing.T) {
+	s := newVotingSite(2, "h1")
+	SetManagers(&s.State, 1, map[string]string{"h1": "h1", "h2": "h2"})
+	if c := s.step(); c.Kind != "" || s.ManagersWanted() != 3 {
+		t.Errorf("got the change %q and a target of %d managers, want no change and 3", c.Kind, s.ManagersWanted())
+	}
+
+	s.Nodes["h3"] = Node{Name: "h3"}
+	if s.step(); len(s.Managers) != 3 {
+		t.Errorf("got the managers %v, want a vote for the third host too", s.Voters())
+	}
+}
+
+func TestOnlyAHandoverBetweenTwoHostsIsMarked(t *testing.T) {
+	for name, c := range map[string]struct {
+		hosts         int
+		before, after string
+		h1            Node
+		want          bool
+	}{
+		"a shutdown":         {2, "h1", "h1 h2", Node{Leaving: true}, true},
+		"a drain":            {2, "h1", "h1 h2", Node{Drained: true}, true},
+		"the host stays":     {2, "h1", "h1 h2", Node{}, false},
+		"a witness":          {2, "h1", "h1 h2", Node{Leaving: true, Witness: true}, false},
+		"three hosts":        {3, "h1", "h1 h2", Node{Leaving: true}, false},
+		"a third vote":       {2, "h1 h2 h3", "h1 h2", Node{Leaving: true}, false},
+		"one vote remains":   {2, "h1", "h2", Node{Leaving: true}, false},
+		"the handover's end": {2, "h1 h2", "h2", Node{Leaving: true}, false},
+	} {
+		s := newVotingSite(c.hosts, c.before)
+		s.Nodes["h1"], s.HandingOver = c.h1, !c.want
+		if SetManagers(&s.State, 1, newVotingSite(0, c.after).Managers); s.HandingOver != c.want {
+			t.Errorf("%s: got HandingOver=%v, want %v", name, s.HandingOver, c.want)
 		}
 	}
 }

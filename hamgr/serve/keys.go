@@ -71,14 +71,12 @@ func (n *Node) reconcileKeys(ctx context.Context, s core.State) error {
 	}
 	hasCAKey := err == nil
 	needsCAKey := !n.witness && s.Managers[n.Config.Node] != ""
-	// Two hosts are reduced to one manager without anybody asking, which must not leave them with one copy of the key.
-	keepsSecondCopy := s.AutoManagers && s.ManagersWanted() == 1
 	switch {
 	case needsCAKey && !hasCAKey:
 		if err := n.fetchCAKey(ctx, s); err != nil {
 			return errors.Join(err, n.fetchHostKey(ctx, s))
 		}
-	case hasCAKey && !needsCAKey && !keepsSecondCopy:
+	case hasCAKey && !needsCAKey:
 		return n.deleteCAKey(ctx, s)
 	case !hasCAKey && !n.witness: // Definitions stay sealed after the witness has been removed.
 		return n.fetchHostKey(ctx, s)

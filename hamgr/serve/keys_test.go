@@ -41,33 +41,6 @@ func TestCAKeyFollowsTheVote(t *testing.T) {
 	s.join(h3, "h5")
 }
 
-// A failed host is removed to be reinstalled. If the only manager then failed with the only key, no node could ever join.
-func TestTwoRemainingHostsBothKeepTheCAKey(t *testing.T) {
-	_, h1, h2, h3 := threeManagers(t)
-	check.Until(t, "h2 has the key", h2.hasCAKey)
-	h3.stop()
-	h1.do(http.MethodDelete, "/v1/nodes/h3", nil)
-	var former *testNode
-	for _, m := range []*testNode{h1, h2} {
-		check.Until(t, "one manager is left", func() bool { return len(m.State().Managers) == 1 })
-		if err := m.reconcileKeys(t.Context(), m.State()); err != nil || !m.hasCAKey() {
-			t.Fatalf("%s: got error %v and key=%v, want the key kept", m.cfg.Node, err, m.hasCAKey())
-		}
-		if m.State().Managers[m.cfg.Node] == "" {
-			former = m
-		}
-	}
-
-	// An operator can overrule both the number of managers and the second copy.
-	h1.do(http.MethodPost, "/v1/managers/"+former.cfg.Node, nil)
-	check.Until(t, "the operator's choice counts", func() bool {
-		s := h1.State()
-		return len(s.Managers) == 2 && !s.AutoManagers
-	})
-	h1.do(http.MethodDelete, "/v1/managers/"+former.cfg.Node, nil)
-	check.Until(t, "the former manager deletes the key", func() bool { return !former.hasCAKey() })
-}
-
 func TestCAKeyIsOnlyDeletedWhenThatIsSafe(t *testing.T) {
 	_, h1, h2, h3 := threeHosts(t)
 	attempt := func(situation string, wantErr bool) {

@@ -50,7 +50,7 @@ func TestReinstalledManagerRegainsItsVote(t *testing.T) {
 	s, h1, _, h3 := threeManagers(t)
 	h3.stop()
 	h1.do(http.MethodDelete, "/v1/nodes/h3", nil)
-	h1.awaitManagers("h1") // Two hosts have one manager.
+	h1.awaitManagers("h1 h2")
 	s.join(h1, "h3").start().awaitManagers("h1 h2 h3")
 	if !h1.State().AutoManagers {
 		t.Error("got manually chosen managers, want automatic ones")
