@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -90,8 +91,9 @@ func TestStarvedGuestDoesNotExcuseSlowHamgr(t *testing.T) {
 		counted                        float64
 		fails                          bool
 	}{
-		"the guest is slow":        {500, 5000, 5000, 1400, false},
-		"hamgr resumes it late":    {3100, 5000, 5000, 3480, true},
+		"the guest is slow":        {500, 4000, 4000, 2500, false},
+		"hamgr drops its input":    {500, 5000, 5000, 3500, true},
+		"hamgr resumes it late":    {3200, 5000, 5000, 3560, true},
 		"hamgr holds its response": {500, 1500, 5000, 4200, true},
 		"the silence is short":     {100, 900, 900, 900, false},
 	} {
@@ -108,7 +110,8 @@ func TestStarvedGuestDoesNotExcuseSlowHamgr(t *testing.T) {
 			t.Errorf("%s: %v ms count, with the verdict %q; want %v ms, and a failure: %v", name, f.SilenceMS, f.end(), c.counted, c.fails)
 		}
 		line := (&verdict{Guests: []*fate{&f}}).line()
-		if want := c.counted < float64(c.answered); strings.Contains(line, "g1 was silent for 5000 ms") != want {
+		described := strings.Contains(line, fmt.Sprintf("g1 was silent for %d ms", c.answered))
+		if want := c.counted < float64(c.answered); described != want {
 			t.Errorf("%s: got the line %q, want it to describe the guest's delay: %v", name, line, want)
 		}
 	}

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// maxExcused limits the guest's part of one silence, so that a guest that spins after a faulty restore still fails.
-	maxExcused = 10 * time.Second
+	// maxExcused is just above the delays of healthy guests after a move or a failover. It must stay that low, because
+	// the vCPU's times also grow if hamgr takes its core, or holds up the input or the disk of a busy guest.
+	maxExcused = 1500 * time.Millisecond
 
 	ledgerPort = 7000
 )

@@ -81,7 +81,7 @@ func TestOnlyTheGuestsOwnTimeIsExcused(t *testing.T) {
 	type frames = [][]commit.Frame
 	reply, ack := arp(t, guestMAC, layers.ARPReply), tcp(t, ledgerPort, "")
 	old, response := tcp(t, ledgerPort, "1"), udp(t, ledgerPort, "2")
-	earlyReply, lateResponse := sent("h2", reply, 500, 500), sent("h2", response, 4500, 4500)
+	earlyReply, lateResponse := sent("h2", reply, 500, 500), sent("h2", response, 1500, 1500)
 	starved := vCPU(70, 20)
 
 	for name, c := range map[string]struct {
@@ -89,33 +89,37 @@ func TestOnlyTheGuestsOwnTimeIsExcused(t *testing.T) {
 		vCPU   []Sample
 		want   int // in ms
 	}{
-		"a starved guest":            {frames{earlyReply, lateResponse}, starved, 3600},
-		"a starved guest with TCP":   {frames{sent("h2", ack, 500, 500), sent("h2", tcp(t, ledgerPort, "2"), 4500, 4500)}, starved, 3600},
-		"it repeats an old response": {frames{earlyReply, sent("h2", old, 600, 600), lateResponse}, starved, 3600},
+		"a starved guest":            {frames{earlyReply, lateResponse}, starved, 900},
+		"a starved guest with TCP":   {frames{sent("h2", ack, 500, 500), sent("h2", tcp(t, ledgerPort, "2"), 1500, 1500)}, starved, 900},
+		"it repeats an old response": {frames{earlyReply, sent("h2", old, 600, 600), lateResponse}, starved, 900},
 		"the old host has lost a response": {
-			frames{sent("h1", response, -5, never), sent("h1", response, 10, never), earlyReply, lateResponse}, starved, 3600,
+			frames{sent("h1", response, -5, never), sent("h1", response, 10, never), earlyReply, lateResponse}, starved, 900,
 		},
 		"it uses other ports": {
 			frames{earlyReply, sent("h2", udp(t, 40001, "x"), 600, 600), sent("h2", tcp(t, 7080, "y"), 700, 700), lateResponse},
-			starved, 3600,
+			starved, 900,
 		},
-		"it has not changed hosts":    {frames{sent("h2", old, -1, -1), earlyReply, lateResponse}, starved, 2800},
-		"it spins for too long":       {frames{earlyReply, sent("h2", response, 20_000, 20_000)}, starved, 10_000},
-		"an earlier wait is reported": {frames{earlyReply, lateResponse}, vCPU(150, 0), 4000},
+		"it has not changed hosts":    {frames{sent("h2", old, -1, -1), earlyReply, lateResponse}, starved, 700},
+		"it spins for too long":       {frames{earlyReply, sent("h2", response, 20_000, 20_000)}, starved, 1500},
+		"an earlier wait is reported": {frames{earlyReply, lateResponse}, vCPU(150, 0), 1000},
 
-		"hamgr resumes the guest late": {frames{sent("h2", reply, 4400, 4400), lateResponse}, starved, 90},
-		"hamgr holds all output":       {frames{sent("h2", reply, 500, 4400), sent("h2", response, 600, 4500)}, starved, 0},
-		"hamgr holds the response":     {frames{earlyReply, sent("h2", response, 600, 4500)}, starved, 90},
+		"hamgr resumes the guest late": {frames{sent("h2", reply, 1400, 1400), lateResponse}, starved, 90},
+		"hamgr holds all output":       {frames{sent("h2", reply, 500, 1400), sent("h2", response, 600, 1500)}, starved, 0},
+		"hamgr holds the response":     {frames{earlyReply, sent("h2", response, 600, 1500)}, starved, 90},
 		"hamgr drops the response":     {frames{earlyReply, sent("h2", udp(t, ledgerPort, "3"), 600, never), lateResponse}, starved, 90},
 		"hamgr drops the reply":        {frames{sent("h2", reply, 500, never), lateResponse}, starved, 0},
 		"hamgr holds the input":        {frames{sent("h2", arp(t, guestMAC, layers.ARPRequest), 500, 500), lateResponse}, starved, 0},
 		"hamgr keeps the guest paused": {frames{earlyReply, lateResponse}, vCPU(0, 0), 0},
 		"the host replies for it":      {frames{sent("h2", reply, never, 500), lateResponse}, starved, 0},
 
-		"the reply follows the response": {frames{sent("h2", response, 400, 4500), earlyReply}, starved, 0},
+		// The evidence does not distinguish these from a slow guest, so only the upper limit makes them count.
+		"hamgr drops a busy guest's input": {frames{earlyReply, sent("h2", response, 4500, 4500)}, vCPU(0, 100), 1500},
+		"hamgr takes the guest's core":     {frames{earlyReply, sent("h2", response, 4500, 4500)}, vCPU(100, 0), 1500},
+
+		"the reply follows the response": {frames{sent("h2", response, 400, 1500), earlyReply}, starved, 0},
 		"only the old host has a reply":  {frames{sent("h1", reply, 10, 10), lateResponse}, starved, 0},
 		"another machine replies":        {frames{sent("h2", arp(t, otherMAC, layers.ARPReply), 500, 500), lateResponse}, starved, 0},
-		"the response comes afterwards":  {frames{earlyReply, sent("h2", response, 4500, 31_000)}, starved, 0},
+		"the response comes afterwards":  {frames{earlyReply, sent("h2", response, 1500, 31_000)}, starved, 0},
 		"there are no samples":           {frames{earlyReply, lateResponse}, nil, 0},
 	} {
 		e := Evidence{MACs: []string{guestMAC.String()}, Samples: c.vCPU}
