@@ -125,25 +125,25 @@ func TestWritePatternPredictsTheLastWriteOfARequest(t *testing.T) {
 	}
 }
 
+// fillLink writes to a connection whose peer does not read, and fails the test unless linkState reports that.
+func fillLink(t *testing.T, conn net.Conn) {
+	t.Helper()
+	go func() { _, _ = conn.Write(make([]byte, 64<<20)) }() // The write blocks until the connection is closed.
+	check.Until(t, "the link is full", func() bool { full, behind := linkState(conn); return full && behind > 0 })
+}
+
 func TestLinkIsFullWhileDataWaitsForThePeer(t *testing.T) {
-	ln, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	check.Must(t, err)
-	defer ln.Close()
-	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", ln.Addr().String())
-	check.Must(t, err)
-	defer conn.Close()
+	conn, _ := tcpPair(t)
 	if full, behind := linkState(conn); full || behind != 0 {
 		t.Errorf("got full = %t and %v for an idle connection", full, behind)
 	}
 
-	go func() { _, _ = conn.Write(make([]byte, 64<<20)) }() // Nobody reads.
-	check.Until(t, "the link is full", func() bool { full, behind := linkState(conn); return full && behind > 0 })
+	fillLink(t, conn)
 }
 
 func TestBottleneckWatchSamplesTheLinkEachSecond(t *testing.T) {
 	conn, _ := tcpPair(t)
-	go func() { _, _ = conn.Write(make([]byte, 64<<20)) }() // Nobody reads.
-	check.Until(t, "the peer is behind", func() bool { _, behind := linkState(conn); return behind > 0 })
+	fillLink(t, conn)
 
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
