@@ -2,8 +2,11 @@ package api
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
@@ -14,7 +17,7 @@ const copiesTimeout = 5 * time.Second
 // copiesOn lists the copies that a node still runs of guests that have moved away. A host must not shut down before
 // these are terminated: libvirt would shut such a copy down as if it were the guest, and might start it again at boot.
 // A host that is down has no copies.
-func (s *Server) copiesOn(node string, st apiv1.Status) (left []string) {
+func (s *Server) copiesOn(node string, st apiv1.Status) []string {
 	down := func(n apiv1.NodeStatus) bool { return n.Name == node && n.State != alive && n.State != unknown }
 	if slices.ContainsFunc(st.Nodes, down) {
 		return nil
@@ -23,13 +26,23 @@ func (s *Server) copiesOn(node string, st apiv1.Status) (left []string) {
 	s.catchUp(context.Background(), st.Index, catchUpTimeout)
 	ctx, cancel := context.WithTimeout(context.Background(), copiesTimeout)
 	defer cancel()
-	for _, p := range s.lastKnown().Protections {
-		if p.Function { // A network function's program stays on the host as a backup.
+
+	// A request that runs out of time counts as a copy, so a slow one must not hold up the others.
+	var all errgroup.Group
+	all.SetLimit(guestsAtOnce)
+	host, guests := s.host(node), s.lastKnown().Protections
+	left := make([]string, len(guests))
+	for i, name := range slices.Sorted(maps.Keys(guests)) {
+		if guests[name].Function { // A network function's program stays on the host as a backup.
 			continue
 		}
-		if apiv1.IsCopy(s.host(node).Domain(ctx, p.Domain, st.Index)) {
-			left = append(left, "a copy of "+p.Domain)
-		}
+		all.Go(func() error {
+			if apiv1.IsCopy(host.Domain(ctx, name, st.Index)) {
+				left[i] = "a copy of " + name
+			}
+			return nil
+		})
 	}
-	return left
+	_ = all.Wait() // No function returns an error.
+	return slices.DeleteFunc(left, func(text string) bool { return text == "" })
 }

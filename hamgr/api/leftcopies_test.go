@@ -1,11 +1,16 @@
 package api
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // TestCopiesOfAStoppingNode checks that a drain waits for former copies, which libvirt would shut down as if they were
@@ -36,4 +41,30 @@ func TestCopiesOfAStoppingNode(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Each response takes 5 ms, and none arrives for g7.
+func TestOnlyGuestsWithoutAResponseCountAsCopiesAtALargeSite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := largeCluster(4000, "healthy")
+		p := s.Protections["g9"]
+		p.Function = true
+		s.Protections["g9"] = p
+		server, c := laggingServer()
+		c.state, c.pending = s, s
+		server.Host.Domain = func(ctx context.Context, name string, _ uint64) (apiv1.DomainInfo, error) {
+			switch name {
+			case "g7":
+				return apiv1.DomainInfo{}, wait.Sleep(ctx, time.Hour)
+			case "g8", "g9":
+				return apiv1.DomainInfo{State: "running"}, nil
+			}
+			return apiv1.DomainInfo{}, cmp.Or(wait.Sleep(ctx, 5*time.Millisecond), apiv1.ErrNoDomain)
+		}
+		began := time.Now()
+		got := server.copiesOn("h0", apiv1.Status{})
+		if fmt.Sprint(got) != "[a copy of g7 a copy of g8]" || time.Since(began) != copiesTimeout {
+			t.Errorf("got %d copies after %v, want those of g7 and g8: %.100s", len(got), time.Since(began), fmt.Sprint(got))
+		}
+	})
 }
