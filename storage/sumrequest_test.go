@@ -177,3 +177,26 @@ func TestFailedWriteBeforeAGapEndsTheRequest(t *testing.T) {
 		t.Errorf("got %v after %d writes, want EIO", err, writes)
 	}
 }
+
+func TestDifferentOlderBlocksAddNoBacklog(t *testing.T) {
+	d := newFromOlder(t, Block, &countedOlder{content: filledBlocks(1)})
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	run := d.Pace(func(string) bool { return false })
+	defer run(ended, func([]wire.Grant) error { return nil })
+	if wantDiffer(t, d, sumsOf(filledBlocks(2)), true); !d.pacer.accounts[0].Idle() {
+		t.Error("got a backlog, although nothing was written")
+	}
+}
+
+func TestEmptyOlderBlockClearsALeftover(t *testing.T) {
+	d := newFromOlder(t, Block, &countedOlder{content: filledBlocks(0)})
+	d.compare.continued = true
+	_, err := d.files[0].WriteAt(filledBlocks(7), 0)
+	check.Must(t, err)
+	wantDiffer(t, d, wire.Sums{Sums: []wire.Sum{wire.Unchanged}}, false)
+	got := filledBlocks(1)
+	if _, err := d.files[0].ReadAt(got, 0); err != nil || !wire.IsZero(got) {
+		t.Errorf("the block starts with %d (%v), want zeroes", got[0], err)
+	}
+}

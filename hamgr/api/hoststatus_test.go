@@ -199,6 +199,7 @@ func TestOnlyAManagerExplainsWhyAHostIsNotEmptied(t *testing.T) {
 		want    bool
 	}{
 		{"h0", core.Node{Name: "h0", Drained: true}, true},
+		{"h0", core.Node{Name: "h0", Leaving: true}, true},
 		{"h0", core.Node{Name: "h0"}, false},
 		{"h1", core.Node{Name: "h0", Drained: true}, false},
 	} {
