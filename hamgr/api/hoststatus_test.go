@@ -136,6 +136,21 @@ func TestDrainAsksTheLeaderOnlyForItsOwnHost(t *testing.T) {
 	}
 }
 
+func TestHostWithoutAVoteUsesTheLeadersStatus(t *testing.T) {
+	w := siteOfFour(t)
+	leader := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, _ *http.Request) {
+		reply(out, apiv1.Status{Node: "h1", Warning: "from the leader"}, nil)
+	}))
+	t.Cleanup(leader.Close)
+	server := w.nodes["h3"].server
+	server.peer = func(string) *client.Client { return client.NewClient(leader.URL, nil) }
+
+	st := server.hostAsManagersSee(httptest.NewRequest(http.MethodGet, "/v1/nodes/h3/drain", nil), "h3")
+	if st.Warning != "from the leader" || st.Node != "h3" {
+		t.Errorf("got %+v, want the leader's status under the name h3", st)
+	}
+}
+
 // statsOfAll reports statistics for every guest.
 type statsOfAll struct{ c *unchangingCluster }
 
