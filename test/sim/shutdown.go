@@ -150,7 +150,7 @@ func (p *process) depart(t *task) {
 	}
 	if err := lead.AwaitSuccessor(&departure{task: t}); err != nil {
 		p.note("stops waiting for the handover of votes: %v", err)
-		if p.w.schedule.onlyShutsDown() {
+		if p.w.shutsDownUndisturbed() {
 			p.w.harmed("votes", "%s waits in vain for the handover of votes, although nothing has failed", p.name)
 		}
 	}
@@ -252,6 +252,12 @@ func (s Schedule) onlyShutsDown() bool {
 	return s.Shutdowns && s.Older == 0 && !slices.ContainsFunc(s.Faults, func(f Fault) bool { return f.Kind != HostShutdown })
 }
 
+// shutsDownUndisturbed reports whether every handover can be completed. A witness does not announce its shutdown, so the
+// leader can begin one just after it has stopped. That interrupts the handover like a failure.
+func (w *World) shutsDownUndisturbed() bool {
+	return w.schedule.onlyShutsDown() && !w.witnessMissedVote
+}
+
 // checkQuorumStays checks the purpose of the handover: undisturbed shutdowns leave a quorum, as long as enough hosts for
 // one have not been asked to shut down. A witness keeps its vote, so its shutdown is an exception.
 func (w *World) checkQuorumStays() {
@@ -281,7 +287,7 @@ func (w *World) checkSiteOff() {
 	if w.schedule.Witness > 0 {
 		w.stats.Reached[witnessSiteOff]++
 	}
-	if !w.schedule.onlyShutsDown() {
+	if !w.shutsDownUndisturbed() {
 		return
 	}
 	w.stats.Reached[checkedSiteOff]++
@@ -307,6 +313,11 @@ func (w *World) awaitsShutdown(fault int) bool {
 
 // countHandover follows each committed entry.
 func (w *World) countHandover(before, now *state) {
+	if now.managers&^before.managers != 0 && slices.ContainsFunc(w.hosts, func(h *host) bool {
+		return h.isWitness() && h.proc == nil && now.managers.has(h.id)
+	}) {
+		w.witnessMissedVote = true
+	}
 	for _, name := range (before.managers &^ now.managers).names() {
 		if now.s.Nodes[name].Leaving {
 			w.stats.Handovers = 1

@@ -25,6 +25,8 @@ type World struct {
 	q   queue
 	now time.Duration
 
+	witnessMissedVote bool // a manager was added while a witness with a vote was stopped
+
 	net       network
 	hosts     []*host
 	vms       []*vm
