@@ -32,7 +32,7 @@ func publishedRow(t *testing.T, title string) (cells []float64) {
 
 // TestREADMEQuotesTheBenchmarks derives the README's sentences about the overhead from the published table.
 func TestREADMEQuotesTheBenchmarks(t *testing.T) {
-	const bareCell, bufferCell, restartCell = 0, 1, 2
+	const bareCell, bufferCell, restartCell, untunedCell = 0, 1, 2, 3
 	delay := publishedRow(t, "Latency at 20 requests/s, ms")
 	web := publishedRow(t, "nginx with 8 clients, requests/s")
 	sql := publishedRow(t, "`pgbench`, transactions/s")
@@ -52,6 +52,8 @@ func TestREADMEQuotesTheBenchmarks(t *testing.T) {
 		fmt.Sprintf("added about %.0f ms to each response", added),
 		fmt.Sprintf("kept about %.0f%% of its throughput, and a database about %.0f%%",
 			kept(web, bufferCell), kept(sql, bufferCell)),
+		fmt.Sprintf("Without tuning, that mode added about %.0f ms. The web server kept about %.0f%%, and the database about %.0f%%",
+			delay[untunedCell]-delay[bareCell], kept(web, untunedCell), kept(sql, untunedCell)),
 		fmt.Sprintf("It added less than %.0f ms", math.Floor(delay[restartCell]-delay[bareCell])+1),
 		webInRestartMode,
 		fmt.Sprintf("The database kept about %.0f%% of its throughput", kept(sql, restartCell)),

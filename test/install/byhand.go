@@ -33,7 +33,7 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 		return 0, err
 	}
 	_, text, _ := strings.Cut(string(readme), "### Install manually")
-	first, rest, err := commands(text)
+	first, own, rest, err := commands(text)
 	if err != nil {
 		return 0, err
 	}
@@ -66,6 +66,11 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 	g.Disks = []image.Disk{{}} // for the README's backup
 	if err := b.Start(ctx, "h1", g); err != nil {
 		return 0, err
+	}
+	for _, line := range own { // The limit ends the wait for a guest that ignores its shutdown.
+		if _, err := r.run("h1", "timeout 600 sh -c '"+strings.ReplaceAll(line, "web1", "g1")+"'"); err != nil {
+			return 0, err
+		}
 	}
 	for _, line := range rest {
 		if line == "hamgr dashboard" { // It runs until Ctrl-C.
@@ -123,9 +128,9 @@ func (r reader) remove() error {
 	return err
 }
 
-// commands returns the next three blocks of commands in a text: for the first host, for the hosts that join it, and for
-// any host.
-func commands(text string) (first, rest []string, err error) {
+// commands returns the commands of the next four blocks in a text: for the first host, for the guest's host, and for any
+// host. The second block, which it omits, is for the hosts that join.
+func commands(text string) (first, own, rest []string, err error) {
 	var blocks [][]string
 	inside := false
 	for line := range strings.Lines(text) {
@@ -139,10 +144,10 @@ func commands(text string) (first, rest []string, err error) {
 			blocks[len(blocks)-1] = append(blocks[len(blocks)-1], strings.TrimSpace(command))
 		}
 	}
-	if len(blocks) < 3 || len(blocks[0])+len(blocks[1]) != 2 || !strings.HasPrefix(blocks[1][0], "hamgr join") {
-		return nil, nil, fmt.Errorf("README.md has other commands than this test expects: %q", blocks)
+	if len(blocks) < 4 || len(blocks[0])+len(blocks[1]) != 2 || !strings.HasPrefix(blocks[1][0], "hamgr join") {
+		return nil, nil, nil, fmt.Errorf("README.md has other commands than this test expects: %q", blocks)
 	}
-	return blocks[0], blocks[2], nil
+	return blocks[0], blocks[2], blocks[3], nil
 }
 
 type reader struct {
