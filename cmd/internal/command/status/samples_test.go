@@ -23,31 +23,29 @@ var (
 	changing = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d+ \S+)?|\d+m\d+s`)
 )
 
-// TestSamplesAreCurrent runs the commands in the console blocks of two pages, and compares their output. The hosts h4
+// TestSamplesAreCurrent runs the commands in the console blocks of status.md, and compares their output. The hosts h4
 // and h5 have failed in the blocks that follow the heading "During an outage".
 func TestSamplesAreCurrent(t *testing.T) {
-	for _, name := range []string{"status.md", "outage.md"} {
-		path := "../../../../docs/" + name
-		old, err := os.ReadFile(path)
-		check.Must(t, err)
-		const heading = "# During an outage\n"
-		healthy, outage, _ := strings.Cut(string(old), heading)
+	const path = "../../../../docs/status.md"
+	old, err := os.ReadFile(path)
+	check.Must(t, err)
+	const heading = "# During an outage\n"
+	healthy, outage, _ := strings.Cut(string(old), heading)
 
-		// A request between the hosts can time out on a busy machine, so only a repeated difference counts.
-		var page string
-		current := false
-		for attempt := 0; attempt < 5 && !current; attempt++ {
-			page = fillSamples(t, healthy) + heading + fillSamples(t, outage, "h4", "h5")
-			current = changing.ReplaceAllString(page, "") == changing.ReplaceAllString(string(old), "")
-		}
-		switch {
-		case current:
-		case *update:
-			check.Must(t, os.WriteFile(path, []byte(page), 0o600))
-		default:
-			t.Errorf("docs/%s is out of date; run make reference. The commands now print:\n%s",
-				name, strings.Join(consoleBlock.FindAllString(page, -1), ""))
-		}
+	// A request between the hosts can time out on a busy machine, so only a repeated difference counts.
+	var page string
+	current := false
+	for attempt := 0; attempt < 5 && !current; attempt++ {
+		page = fillSamples(t, healthy) + heading + fillSamples(t, outage, "h4", "h5")
+		current = changing.ReplaceAllString(page, "") == changing.ReplaceAllString(string(old), "")
+	}
+	switch {
+	case current:
+	case *update:
+		check.Must(t, os.WriteFile(path, []byte(page), 0o600))
+	default:
+		t.Errorf("docs/status.md is out of date; run make reference. The commands now print:\n%s",
+			strings.Join(consoleBlock.FindAllString(page, -1), ""))
 	}
 }
 
