@@ -80,7 +80,7 @@ func TestRecipeSizesThreeHosts(t *testing.T) {
 		t.Errorf("got the shortages %v, want none", got)
 	}
 
-	page, err := os.ReadFile("../../../docs/recipes.md")
+	page, err := os.ReadFile("../../../docs/reference/sizing.md")
 	must(t, err)
 	guests, usableGiB, replicaGiB := len(s.Protections), s.usable>>30, s.replicaMemory()>>30
 	for _, want := range []string{
@@ -90,7 +90,7 @@ func TestRecipeSizesThreeHosts(t *testing.T) {
 		fmt.Sprintf("| %d GiB / %d GiB | %d guests |", usableGiB, replicaGiB, guests),
 	} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("docs/recipes.md lacks %q", want)
+			t.Errorf("docs/reference/sizing.md lacks %q", want)
 		}
 	}
 }

@@ -1,5 +1,5 @@
 // Package availability defines how much each kind of fault may disturb a guest. test/chaos and test/sim enforce these
-// limits, and docs/failures.md publishes them.
+// limits, and docs/reference/outage-limits.md publishes them.
 package availability
 
 import (

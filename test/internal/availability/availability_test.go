@@ -75,14 +75,14 @@ func (k Kind) cells() string {
 }
 
 func TestManualListsTheLimits(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/failures.md")
+	manual, err := os.ReadFile("../../../docs/reference/outage-limits.md")
 	check.Must(t, err)
-	_, section, _ := strings.Cut(string(manual), "\n## Outage limits\n")
+	_, section, _ := strings.Cut(string(manual), "\n## Limits by fault\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 
 	reboot := fmt.Sprintf("A reboot adds up to %g s", RebootAllowance.Seconds())
 	if !strings.Contains(strings.ReplaceAll(section, "\n", " "), reboot) {
-		t.Errorf("docs/failures.md lacks the text %q", reboot)
+		t.Errorf("docs/reference/outage-limits.md lacks the text %q", reboot)
 	}
 
 	wantRows := 0
@@ -96,12 +96,12 @@ func TestManualListsTheLimits(t *testing.T) {
 			_, rest, _ := strings.Cut(section, "\n| "+name+" |")
 			want := kind.cells() + departure(t, name) + " |"
 			if row, _, _ := strings.Cut(rest, "\n"); !strings.HasSuffix(row, want) {
-				t.Errorf("docs/failures.md needs a row for %q that ends with %q", name, want)
+				t.Errorf("docs/reference/outage-limits.md needs a row for %q that ends with %q", name, want)
 			}
 		}
 	}
 	if rows := strings.Count(section, "\n| ") - 1; rows != wantRows {
-		t.Errorf("got %d rows in docs/failures.md, want %d", rows, wantRows)
+		t.Errorf("got %d rows in docs/reference/outage-limits.md, want %d", rows, wantRows)
 	}
 }
 
