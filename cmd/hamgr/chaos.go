@@ -39,7 +39,8 @@ failure automatically, even if this command is interrupted.
 Run the command as root on a cluster host that can reach the guests' network.`,
 		Example: `  hamgr chaos web1
   hamgr chaos web1 --yes --for 10m
-  hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ --probe db1=tcp://10.0.0.6:5432`,
+  hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ \
+    --probe db1=tcp://10.0.0.6:5432`,
 		ValidArgsFunction: a.CompleteProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if url := cmd.Flag("url").Value.String(); url != "" {

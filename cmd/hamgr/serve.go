@@ -22,7 +22,8 @@ func (a *app) serve() *cobra.Command {
 	var flags config.Config
 	c := &cobra.Command{
 		Use: "serve", Short: "Run the hamgr daemon", Args: cobra.NoArgs,
-		Example: "  hamgr serve\n  hamgr serve --check\n  hamgr serve --node h1 --addr 10.0.0.1 --managers h1=10.0.0.1,h2=10.0.0.2,h3=10.0.0.3",
+		Example: "  hamgr serve\n  hamgr serve --check\n  hamgr serve --node h1 --addr 10.0.0.1 \\\n" +
+			"    --managers h1=10.0.0.1,h2=10.0.0.2,h3=10.0.0.3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("socket") {
 				flags.Socket = a.Socket

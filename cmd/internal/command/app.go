@@ -1,8 +1,9 @@
 // Package command provides what all commands share. The commands themselves are in its subfolders, and package all
 // lists them.
 //
-// Start with app.go and root.go. connect.go reaches the cluster, output.go prints results, errors.go reports failures,
-// and watcher.go waits for changes. help.go, usage.go and completion.go describe the command line.
+// Start with app.go and root.go. connect.go reaches the cluster, output.go prints results, wrap.go fits them to a
+// terminal, errors.go reports failures, and watcher.go waits for changes. help.go, usage.go and completion.go describe
+// the command line.
 package command
 
 import (

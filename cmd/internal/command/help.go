@@ -1,15 +1,14 @@
 package command
 
 import (
+	"cmp"
 	"fmt"
 	"go/doc/comment"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 )
 
 // tasks lists the commands of all programs, in the order of the help text.
@@ -40,14 +39,9 @@ func groupByTask(root *cobra.Command) {
 	slices.SortStableFunc(root.Commands(), func(a, b *cobra.Command) int { return rank[a] - rank[b] })
 }
 
-// setUpHelp wraps help text to the terminal's width. Indented lines are not wrapped.
+// setUpHelp wraps help text to the terminal's width. In a pipe, indented lines are not wrapped.
 func setUpHelp(root *cobra.Command, out io.Writer) {
-	columns := 80 // if the output is not a terminal
-	if f, ok := out.(*os.File); ok {
-		if n, _, err := term.GetSize(int(f.Fd())); err == nil && n > 0 {
-			columns = n
-		}
-	}
+	columns := cmp.Or(terminalWidth(out), 80)
 	wrapped := fmt.Sprintf("FlagUsagesWrapped %d", columns)
 	grouped := fmt.Sprintf("{{flagGroups . %d", columns)
 	template := strings.NewReplacer("Flags:\n{{.LocalFlags.FlagUsages", grouped, "FlagUsages", wrapped)
@@ -58,7 +52,13 @@ func setUpHelp(root *cobra.Command, out io.Writer) {
 		// The printer for Go doc comments does the wrapping, because it treats indented lines as code.
 		text := comment.Printer{TextWidth: columns, TextCodePrefix: "  "}
 		c.Long = string(text.Text(new(comment.Parser).Parse(c.Long)))
+
+		var help strings.Builder
+		w := c.OutOrStdout()
+		c.SetOut(&help)
 		show(c, args)
+		c.SetOut(w)
+		fmt.Fprint(w, fit(help.String(), terminalWidth(w)))
 	})
 }
 

@@ -16,15 +16,34 @@ import (
 )
 
 // Print prints the result of a command: v with -o json, and otherwise what table writes. The text is made safe for a
-// terminal, and its timestamps and command names are adapted to this machine.
+// terminal, and its timestamps and command names are adapted to this machine. In a terminal, long lines are wrapped.
 func (a *App) Print(v any, table func(io.Writer)) error {
 	if a.JSON() {
 		return a.PrintJSON(v, "  ")
 	}
-	var text strings.Builder
-	table(&text)
-	_, err := io.WriteString(a.Out, safetext.Block(a.WithProgramName(LocalizeTimes(text.String()))))
+	p := &page{app: a, columns: terminalWidth(a.Out)}
+	table(p)
+	_, err := io.WriteString(a.Out, fit(p.adapt(p.String()), p.columns))
 	return err
+}
+
+// page collects the text of Print.
+type page struct {
+	strings.Builder
+	app     *App
+	columns int // 0 if lines are not wrapped
+}
+
+func (p *page) adapt(text string) string {
+	return safetext.Block(p.app.WithProgramName(LocalizeTimes(text)))
+}
+
+// PrintData is Print for a text that is the content of a file, whose lines must not be wrapped.
+func (a *App) PrintData(v any, text string) error {
+	return a.Print(v, func(w io.Writer) {
+		w.(*page).columns = 0
+		fmt.Fprint(w, text)
+	})
 }
 
 // Printf is Print for a result whose text is a single message.
@@ -62,6 +81,20 @@ func (a *App) JSON() bool { return a.Format == "json" }
 
 // Table prints rows in aligned columns, below a header whose cells are separated by tabs. An empty cell becomes a dash.
 func Table(w io.Writer, head string, rows [][]string) {
+	if p, ok := w.(*page); ok && p.columns > 0 {
+		headings := strings.Split(head, "\t")
+		cells := [][]string{headings}
+		for _, r := range rows {
+			row := make([]string, len(headings))
+			for i, cell := range r {
+				row[i] = p.adapt(SingleLine(cmp.Or(cell, "-"))) // Adapting a cell changes its width.
+			}
+			cells = append(cells, row)
+		}
+		p.WriteString(fitTable(cells, p.columns))
+		return
+	}
+
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, head)
 	for _, r := range rows {

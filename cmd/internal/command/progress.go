@@ -33,9 +33,16 @@ func (p *Progress) Set(done, total uint64) {
 	percent := int(100 * min(done, total) / max(total, 1))
 	switch filled := percent * barWidth / 100; {
 	case CanRedraw(p.out):
+		// Only one line can be redrawn, so a text that leaves no room for the bar is printed once, above it.
+		columns := terminalWidth(p.out)
+		if p.text != "" && columns > 0 && textWidth(p.text)+len(" [] 100%")+barWidth >= columns {
+			p.End()
+			fmt.Fprintln(p.out, p.text)
+			p.text = ""
+		}
 		p.open = true
 		bar := strings.Repeat("#", filled) + strings.Repeat(" ", barWidth-filled)
-		overwriteLine(p.out, fmt.Sprintf("%s [%s] %d%%", p.text, bar, percent))
+		overwriteLine(p.out, strings.TrimSpace(fmt.Sprintf("%s [%s] %d%%", p.text, bar, percent)))
 	case percent >= p.shown+apiv1.SyncStep && percent < 100:
 		p.shown = percent
 		fmt.Fprintf(p.out, "%s, %d%%\n", p.text, percent)

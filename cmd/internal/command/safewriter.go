@@ -8,10 +8,11 @@ import (
 )
 
 // SafeWriter replaces control characters, so that text from guests, monitors and users cannot control the terminal.
+// It also wraps long lines in a terminal, so each message must be written in one call.
 type SafeWriter struct{ W io.Writer }
 
 func (s SafeWriter) Write(p []byte) (int, error) {
-	if _, err := io.WriteString(s.W, safetext.Block(string(p))); err != nil {
+	if _, err := io.WriteString(s.W, fit(safetext.Block(string(p)), terminalWidth(s.W))); err != nil {
 		return 0, err
 	}
 	return len(p), nil

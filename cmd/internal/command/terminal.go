@@ -22,5 +22,13 @@ func IsTerminal(stream any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
+// terminalWidth returns the number of columns of w, or 0 if w is not a terminal or has no known size.
+func terminalWidth(w io.Writer) (columns int) {
+	if IsTerminal(w) {
+		columns, _, _ = term.GetSize(int(Unfiltered(w).(*os.File).Fd()))
+	}
+	return columns
+}
+
 // overwriteLine replaces the current line of a terminal.
 func overwriteLine(w io.Writer, text string) { fmt.Fprint(Unfiltered(w), "\r", SingleLine(text)) }

@@ -73,7 +73,8 @@ func (a *app) backup() *cobra.Command {
   hamgr backup web1 /srv/backups --since last --keep-daily 7 --keep-weekly 4
   hamgr backup web1 /srv/backups --nightly --keep-daily 7
   hamgr backup --all /srv/backups --since last --once-per 24h
-  hamgr backup web1 /srv/backups --nbd /run/web1.sock -- nbdcopy 'nbd+unix:///vda?socket=/run/web1.sock' web1.raw`,
+  hamgr backup web1 /srv/backups --nbd /run/web1.sock -- \
+    nbdcopy 'nbd+unix:///vda?socket=/run/web1.sock' web1.raw`,
 		Args:              j.checkArguments,
 		ValidArgsFunction: j.complete,
 		RunE:              j.runBackupCommand,

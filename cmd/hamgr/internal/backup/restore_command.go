@@ -26,7 +26,8 @@ The definition in a backup is not trusted. If it gives the guest access to files
 current definition does not, the command lists them and asks for confirmation. Devices, and files that not every user
 can read, require --trust-definition.`,
 		Example: fmt.Sprintf(`  %[1]s web1 /srv/backups
-  %[1]s web1 /srv/backups/web1-20261226T013045Z --disks /srv/images`, path),
+  %[1]s web1 /srv/backups/web1-20261226T013045Z \
+    --disks /srv/images`, path),
 	}
 }
 

@@ -46,11 +46,14 @@ func (a *app) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 	return a.Print(p, func(w io.Writer) {
 		if p.Phase == core.Off {
 			fmt.Fprint(w, command.DescribeReplica(p))
-			return
+		} else {
+			fmt.Fprintf(w, "%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
 		}
-		fmt.Fprintf(w, "%s is %s: %s -> %s\n", p.Domain, p.Phase, p.Primary, p.Backup)
-		if o.wait {
+		if o.wait { // The analysis can take several seconds.
 			ShowTuningHint(ctx, a.App, w, p)
+		}
+		if p.Phase == core.Off {
+			return
 		}
 		if p.OwnNetworks != "" {
 			fmt.Fprintf(w, "Connections through the libvirt network %s will be dropped by a failover, because that "+

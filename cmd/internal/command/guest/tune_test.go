@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -100,5 +101,36 @@ func TestTuneExplainsTheClock(t *testing.T) {
 		tuning.Domain = "web1"
 		n.Answers["GET /v1/guests/web1/tuning"] = []any{tuning}
 		n.Want(t, 0, want, "", "tune", "web1")
+	}
+}
+
+func TestProtectMentionsTuningOnlyIfItHelps(t *testing.T) {
+	const hint = "hamgr tune web1 would shorten its pauses by about 60%\n"
+	untuned := apiv1.Tuning{Domain: "web1"}
+	untuned.Expect(0, 60)
+	for name, c := range map[string]struct {
+		phase  core.Phase
+		mode   core.Mode
+		tuning apiv1.Tuning
+		wait   string
+		want   int
+	}{
+		"running":      {core.Protected, core.Buffer, untuned, "true", 1},
+		"off":          {core.Off, core.Buffer, untuned, "true", 1},
+		"tuned":        {core.Protected, core.Buffer, apiv1.Tuning{}, "true", 0},
+		"restart mode": {core.Protected, core.ModeRestart, untuned, "true", 0},
+		"no wait":      {core.Protected, core.Buffer, untuned, "false", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			s := commandtest.Protection(c.phase, 1, func(p *apiv1.ProtectionStatus) { p.Mode = c.mode })
+			n.Answers["GET /v1/status"] = []any{s}
+			n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: s.Protections[0].Protection}}
+			n.Answers["GET /v1/guests/web1/tuning"] = []any{c.tuning}
+			code, out, errOut := n.Hamgr(t, "protect", "web1", "--wait="+c.wait)
+			if code != 0 || strings.Count(out, hint) != c.want || strings.Count(out, "\n") < 1+c.want {
+				t.Errorf("got exit code %d and %q, want the hint %d times", code, out+errOut, c.want)
+			}
+		})
 	}
 }

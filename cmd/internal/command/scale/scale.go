@@ -55,7 +55,8 @@ Verify each copy on its console or through its --own address. Then run hamgr sca
 With --auto 1..3, hamgr starts more copies automatically when the active guests are busy.`,
 		Example: `  hamgr scale create fw fw1 fw2
   hamgr scale create fw fw1 fw2 fw3 --auto 1..3
-  hamgr scale create nat nat1 nat2 --nat br-lan --own nat1=192.0.2.7 --own nat2=192.0.2.8`,
+  hamgr scale create nat nat1 nat2 --nat br-lan \
+    --own nat1=192.0.2.7 --own nat2=192.0.2.8`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := a.createGroup(cmd.Context(), o, args[0], args[1:])
 			if err != nil {

@@ -2,6 +2,7 @@ package status
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 func (a *app) check() *cobra.Command {
 	var options client.CheckOptions
+	var all bool
 	c := &cobra.Command{
 		Use: "check [guest]", Args: cobra.MaximumNArgs(1),
 		Short: "Check that this host or a guest meets hamgr's requirements",
@@ -26,8 +28,11 @@ devices that slow down its checkpoints. The guest must be running, on any host o
 
 If the guest is not protected yet, also measure how fast it changes its memory, test the link to its backup host, and
 predict the overhead. Each measurement takes about a second. One that fails is reported as unknown, and does not fail
-the check.`,
-		Example:           "  hamgr check\n  hamgr check web1\n  hamgr check web1 --mode restart",
+the check.
+
+In a terminal, failures and warnings come first, and one line stands for the notes on how protection changes a guest.
+Add --all to list them. A pipe, -o wide and -o json always have all rows, in the order of the checks.`,
+		Example:           "  hamgr check\n  hamgr check web1\n  hamgr check web1 --all\n  hamgr check web1 --mode restart",
 		ValidArgsFunction: a.CompleteGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			a.WarnIfDown(cmd.Context(), strings.Join(args, ""))
@@ -46,7 +51,14 @@ the check.`,
 			if err != nil {
 				return err
 			}
-			if err := a.Print(results, func(w io.Writer) { showChecks(w, results) }); err != nil {
+			err = a.Print(results, func(w io.Writer) {
+				if a.Wide {
+					showChecks(w, results)
+				} else {
+					showChecksByUrgency(w, results, all)
+				}
+			})
+			if err != nil {
 				return err
 			}
 			bad := slices.DeleteFunc(slices.Clone(results), func(r apiv1.CheckResult) bool { return r.OK })
@@ -57,6 +69,7 @@ the check.`,
 			return nil
 		},
 	}
+	c.Flags().BoolVarP(&all, "all", "a", false, "list each note on how protection changes the guest")
 	c.Flags().BoolVar(&options.Measure, "measure", true,
 		"measure an unprotected guest and its link, and predict the overhead")
 	c.Flags().BoolVar(&options.CopyShared, "copy-shared", false, "check as for hamgr protect --copy-shared")
@@ -84,6 +97,32 @@ func showChecks(w io.Writer, results []apiv1.CheckResult) {
 		rows = append(rows, []string{r.Name, checkVerdict(r), r.Detail, r.Advice})
 	}
 	command.Table(w, "CHECK\tRESULT\tDETAIL\tDO", rows)
+}
+
+// byUrgency lists the results of checkVerdict in the order in which a terminal shows them.
+var byUrgency = []string{"FAILED", "warning", "unknown", "ok", "note"}
+
+// showChecksByUrgency prints each result with its advice below it. Unless all is set, it only counts the notes on how
+// protection changes a guest, because they need no action and are nearly the same for every guest.
+func showChecksByUrgency(w io.Writer, results []apiv1.CheckResult, all bool) {
+	urgency := func(r apiv1.CheckResult) int { return slices.Index(byUrgency, checkVerdict(r)) }
+	urgentFirst := func(a, b apiv1.CheckResult) int { return urgency(a) - urgency(b) }
+	var rows [][]string
+	hidden := 0
+	for _, r := range slices.SortedStableFunc(slices.Values(results), urgentFirst) {
+		if !all && checkVerdict(r) == "note" && strings.HasPrefix(r.Name, "differs: ") {
+			hidden++
+			continue
+		}
+		rows = append(rows, []string{r.Name, checkVerdict(r), r.Detail})
+		if r.Advice != "" {
+			rows = append(rows, []string{" ", " ", "Advice: " + r.Advice}) // An empty cell would become a dash.
+		}
+	}
+	command.Table(w, "CHECK\tRESULT\tDETAIL", rows)
+	if hidden > 0 {
+		fmt.Fprintf(w, "Add --all to see %s on how protection changes a guest.\n", command.Plural(hidden, "note"))
+	}
 }
 
 // checkVerdict returns the text for the RESULT column.

@@ -2,16 +2,11 @@ package status
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
-	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -56,34 +51,9 @@ func fillSamples(t *testing.T, text string, dead ...string) string {
 		filled := "```console\n"
 		for line := range strings.Lines(block) {
 			if args, isCommand := strings.CutPrefix(line, "$ hamgr "); isCommand {
-				filled += line + typeIntoTerminal(t, url, args)
+				filled += line + onScreen(t, 100, url, args)
 			}
 		}
 		return filled + "```\n"
 	})
-}
-
-// typeIntoTerminal returns what a terminal shows for a command line, which may end with "| cut -c -WIDTH".
-func typeIntoTerminal(t *testing.T, url, line string) string {
-	var out, shown strings.Builder
-	a := &command.App{Out: &out, ErrOut: &out}
-	root := a.Root(AllCommands)
-	prepare := root.PersistentPreRunE
-	root.PersistentPreRunE = func(c *cobra.Command, args []string) error {
-		err := prepare(c, args)
-		a.Wide = false
-		return err
-	}
-	args, limit, cut := strings.Cut(strings.TrimSpace(line), " | cut -c -")
-	a.Run(t.Context(), root, append(strings.Fields(args), "--url", url))
-	if !cut {
-		return out.String()
-	}
-
-	width, err := strconv.Atoi(limit)
-	check.Must(t, err)
-	for row := range strings.Lines(out.String()) {
-		fmt.Fprintln(&shown, strings.TrimRight(row[:min(width, len(row))], " \n"))
-	}
-	return shown.String()
 }

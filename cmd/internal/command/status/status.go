@@ -41,7 +41,8 @@ has a leader and N+1 capacity, all of its hosts are up or drained, all of its gu
 its alarms can be delivered. A guest's clock that loses time is listed, but does not change the exit code.
 
 With --nagios, make the same check with the exit codes of a Nagios or Icinga plugin: 2 (CRITICAL) if a guest is down,
-3 (UNKNOWN) if hamgr cannot tell, 1 (WARNING) for any other problem, and otherwise 0 (OK).
+3 (UNKNOWN) if hamgr cannot tell, 1 (WARNING) for any other problem, and otherwise 0 (OK). The first line has
+at most 200 bytes, and details follow within the 1,024 bytes that NRPE passes. With -o json, the text is complete.
 
 With --wait, wait until all guests are protected and all hosts are up or drained. It is then safe to reboot the next
 host. If you name a guest, --check, --nagios and --wait consider only that guest.`,
