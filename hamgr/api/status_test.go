@@ -328,7 +328,7 @@ func TestExplain(t *testing.T) {
 	if st, err := w.client("h1").Status(t.Context()); err != nil || !strings.Contains(st.Warning, "2 of 3 managers alive") {
 		t.Fatalf("one more may not fail: %+v, %v", st, err)
 	}
-	if err := get(&e); err != nil || e.Next != "nothing to do: it is protected" {
+	if err := get(&e); err != nil || !strings.HasPrefix(e.Next, "it needs attention: it is protected, but h2 is unreachable;") {
 		t.Fatalf("the leader alone misses h2, and does nothing: %+v, %v", e, err)
 	}
 	w.set(func() { w.dead["h2"] = true })
@@ -360,6 +360,13 @@ func TestLimitsAreTold(t *testing.T) {
 	w.must(t, core.Command{Kind: core.Drain, Node: &core.Node{Name: "h3"}})
 	w.set(func() { w.live["h3"], w.dead["h3"] = silent, true })
 	wants("h1", "", "web1 would not survive the failure of h1 or h2: 1 of 3 managers would be alive (quorum 2); start h3")
+
+	const next = "it needs attention: it is protected, but it would not survive the failure of h1 or h2: " +
+		"1 of 3 managers would be alive (quorum 2); start h3; if h3 cannot be repaired, replace it"
+	var e core.Explanation
+	if err := get(t, w.client("h2"), "/v1/protections/web1/explain", &e); err != nil || e.Next != next {
+		t.Errorf("got the next step %q and %v, want %q", e.Next, err, next)
+	}
 }
 
 func TestBothNetworksAreReported(t *testing.T) {

@@ -49,7 +49,8 @@ func (s *Server) explainWithWait(r *http.Request, p core.Protection, _ json.RawM
 	if w := s.waits(s.Cluster.State())[e.Domain]; shownPhase(e.Phase, w) != e.Phase {
 		e.Phase, e.Because = shownPhase(e.Phase, w), w.Why
 	}
-	e.Problems = apiv1.DescribeProblems(s.ownStatus().ProblemsOf(e.Domain))
+	status := s.ownStatus()
+	e.Next, e.Problems = status.NextStep(e), apiv1.DescribeProblems(status.ProblemsOf(e.Domain))
 	return e, nil
 }
 

@@ -8,7 +8,7 @@
 // Start with status.go. Most other files have the types of one command, and are named after it.
 //
 //	protecting    protect.go, options.go, check.go, domaininfo.go, needs.go
-//	health        health.go, problem*.go, alarms.go, stale.go
+//	health        health.go, problem*.go, nextstep.go, alarms.go, stale.go
 //	progress      longpoll.go, firstcopy.go, drainprogress.go, seed.go
 //	moves         move.go, failover*.go, drain.go, plan.go
 //	disks         disk*.go, grow.go, snapshot*.go, backups.go, verify.go

@@ -279,9 +279,10 @@ func (d *decider) solo(p Protection) decision {
 	case diskless:
 		return wait("its disks cannot be copied, because %s", fault.Describe(p.Primary))
 	case p.soloOrdered(d.view.Now):
-		return wait("nothing to do until %s: replication is paused on request; run hamgr protect %s to resume it", moment(p.Alone), shell.Arg(p.Domain))
+		return wait("replication is paused on request until %s, so a failure of %s would stop it; run hamgr protect %s to resume replication",
+			moment(p.Alone), p.Primary, shell.Arg(p.Domain))
 	case p.Suspended: // QEMU copies only a guest that runs
-		return wait("nothing to do: it is suspended, and will get a replica when it resumes")
+		return wait("it is suspended and has no replica, so a failure of %s would stop it; it will get a replica when it resumes", p.Primary)
 	case d.host(p.Primary).Restarting:
 		return wait("waiting for hamgr on %s to restart", p.Primary)
 	case awaited != "":

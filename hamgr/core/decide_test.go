@@ -1,6 +1,9 @@
 package core
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestWhenAReplicaMustGo(t *testing.T) {
 	for _, c := range []struct {
@@ -33,4 +36,16 @@ func TestInspectorReservesNothing(t *testing.T) {
 	d := newInspector(s.State, s.View)
 	wantEqual(t, "the decision", describeDecision(d.maintain(s.Protections["g1"])), "assign-backup h2")
 	wantEqual(t, "the replicas on h2", d.placement.replicas["h2"], 0)
+}
+
+func TestNextStepOfAGuestThatCannotFailOver(t *testing.T) {
+	wantNext(t, "failed start", "it needs attention: hamgr start g1 would start it",
+		editG1(func(p *Protection) {
+			p.Phase, p.Backup = Off, ""
+			p.Refused, p.RefusedAt = map[string]string{p.Primary: "no bridge"}, p.Since
+		}))
+	wantNext(t, "paused replication", "so a failure of h1 would stop it; run hamgr protect g1 to resume replication",
+		func(s *situation) {
+			editG1(func(p *Protection) { p.Phase, p.Backup, p.Alone = Solo, "", s.View.Now.Add(time.Hour) })(s)
+		})
 }

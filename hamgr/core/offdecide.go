@@ -16,6 +16,8 @@ func (d *decider) off(p Protection) decision {
 		return propose(p, d.state.StartCommand(p, "it powered off during a requested reboot"))
 	case p.Power.Pending():
 		return waitOn(WaitHost, p.Primary, "waiting for %s to start it", p.Primary)
+	case !p.Booted && len(p.Faults(d.view.Now)) > 0: // Explain appends the faults.
+		return wait("it needs attention: hamgr start %s would start it", shell.Arg(p.Domain))
 	case !p.Booted:
 		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it",
 			shell.Arg(p.Domain))

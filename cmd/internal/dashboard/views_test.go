@@ -226,6 +226,11 @@ func TestEveryViewReportsEveryKind(t *testing.T) {
 				}
 			}
 
+			got := fetch(handler, "/v1/protections/web1/explain")
+			if c.guest != "" && !c.advisory && strings.Contains(got, "nothing to do") {
+				t.Errorf("got the explanation %s, want a next step", got)
+			}
+
 			for path, want := range map[string]string{
 				"/v1/health": `"kind":"` + kind + `"`, "/metrics": `kind="` + kind + `"`,
 			} {
