@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 )
@@ -18,7 +19,8 @@ func (l *list) reference() (map[string]string, error) {
 	alarms, alarmsErr := l.alarmsPage()
 	waiting, waitingErr := l.waitingPage()
 	api, apiErr := l.openAPI()
-	return map[string]string{
+	files, templatesErr := l.templatePages()
+	maps.Copy(files, map[string]string{
 		"alarms.md":        alarms,
 		"waiting.md":       waiting,
 		"commands.md":      l.commandsPage(),
@@ -27,7 +29,8 @@ func (l *list) reference() (map[string]string, error) {
 		"hamgr.yaml.5":     configurationManPage(settings),
 		"metrics.md":       l.metricsPage(),
 		"openapi.yaml":     api,
-	}, errors.Join(settingsErr, alarmsErr, waitingErr, apiErr)
+	})
+	return files, errors.Join(settingsErr, alarmsErr, waitingErr, apiErr, templatesErr)
 }
 
 func (l *list) writeReference() error {
