@@ -104,7 +104,8 @@ func fit(text string, columns int) string {
 // fitLine continues a row under its last cell, and a message under the text that follows its label.
 func fitLine(line string, columns int) string {
 	indent := line[:len(line)-len(strings.TrimLeft(line, " "))]
-	if command, comment, ok := strings.Cut(line, "  # "); ok { // A shell would run the rest of a wrapped comment.
+	// A shell would run the rest of a wrapped comment, so the comment of an indented command moves above it.
+	if command, comment, ok := strings.Cut(line, "  # "); ok && indent != "" {
 		return indent + "# " + comment + "\n" + strings.TrimRight(command, " ")
 	}
 	for _, start := range []*regexp.Regexp{lastColumn, label} {

@@ -165,7 +165,7 @@ func (h *sampleHost) Domain(_ context.Context, name string, _ uint64) (apiv1.Dom
 	}
 	info := apiv1.DomainInfo{
 		Name: name, UUID: sampleUUID + "f", Running: true, State: "running", MemoryBytes: sampleMemory, Disks: true,
-		SlowDevices: []core.SlowDevice{}, Origins: map[string]core.Origin{"vda": {Path: sampleImage(name)}},
+		SlowDevices: []core.SlowDevice{}, Origins: map[string]core.Origin{"vda": {Path: sampleImage(name), Format: "qcow2"}},
 		Pools: map[string]uint64{"": 3 << 30},
 	}
 	xml := etree.NewDocument()
