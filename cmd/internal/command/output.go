@@ -38,6 +38,14 @@ func (p *page) adapt(text string) string {
 	return safetext.Block(p.app.WithProgramName(LocalizeTimes(text)))
 }
 
+// Columns returns the width of the terminal for the writer that Print passes on, or 0 if lines may have any length.
+func Columns(w io.Writer) int {
+	if p, ok := w.(*page); ok {
+		return p.columns
+	}
+	return 0
+}
+
 // PrintData is Print for a text that is the content of a file, whose lines must not be wrapped.
 func (a *App) PrintData(v any, text string) error {
 	return a.Print(v, func(w io.Writer) {

@@ -39,6 +39,13 @@ func TestTrace(t *testing.T) {
  200.0 ms    95.0 ms  running on h2                                  ###################
 `, "", "trace", "web1", "2")
 
+	for columns, bar := range map[uint16]int{80: 16, 100: 20} {
+		want := "decided                   " + strings.Repeat("#", bar) + "\n"
+		if got := onScreen(t, columns, n.URL, "trace web1 2"); !strings.Contains(got, want) {
+			t.Errorf("got\n%s\nat %d columns, want %q", got, columns, want)
+		}
+	}
+
 	file := filepath.Join(t.TempDir(), "f.svg")
 	n.Want(t, 0, "failover 2", "", "trace", "web1", "2", "--svg", file)
 	text, err := os.ReadFile(file)
