@@ -6099,6 +6099,8 @@ components:
           type:
             - array
             - "null"
+        read_only:
+          type: boolean
         scale_groups:
           items:
             type: string

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -55,6 +56,15 @@ func TestRoles(t *testing.T) {
 				t.Errorf("%v: %s: %s, want %d", c, request, resp.Status, want)
 			}
 		}
+		if wants["GET /v1/status"] == http.StatusOK {
+			status, err := client.NewClient(srv.URL, nil).Status(t.Context())
+			if want := c.role == apiv1.Viewer; err != nil || status.ReadOnly != want {
+				t.Errorf("%v: got ReadOnly = %t and %v, want %t", c, status.ReadOnly, err, want)
+			}
+		}
+	}
+	if status, err := w.client("h2").Status(t.Context()); err != nil || status.ReadOnly {
+		t.Errorf("root: got ReadOnly = %t and %v, want full access", status.ReadOnly, err)
 	}
 
 	events := w.nodes["h1"].server.Cluster.State().Events

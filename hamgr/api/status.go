@@ -24,6 +24,8 @@ func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 		err = json.Unmarshal(text, &st)
 	}
 	st.Node = s.Node // who was asked, also when the leader has answered for it
+	c, limited := r.Context().Value(callerKey{}).(caller)
+	st.ReadOnly = limited && c.role != apiv1.Operator
 	return st, err
 }
 

@@ -89,6 +89,8 @@ type Status struct {
 	Parts map[string][]core.PartRecord `json:"parts,omitempty"`
 	// EventsSince is the time before which routine events have been discarded. Failovers are kept longer.
 	EventsSince time.Time `json:"events_since,omitzero"`
+	// ReadOnly is set if the caller has read-only access. Older nodes omit it.
+	ReadOnly bool `json:"read_only,omitempty"`
 }
 
 // Unprotected is a running guest whose protection ended when it was last shut down.

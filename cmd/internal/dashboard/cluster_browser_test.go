@@ -37,6 +37,8 @@ type cluster struct {
 	changed chan struct{}     // closed when there is an event
 	now     time.Time
 
+	edit func(*apiv1.Status) // if set, it modifies each status
+
 	noForecast bool // the status has no limits or shortages, which would take long
 }
 
@@ -220,6 +222,9 @@ func (c *cluster) status() apiv1.Status {
 		s.Nodes = append(s.Nodes, n)
 	}
 
+	if c.edit != nil {
+		c.edit(&s)
+	}
 	s.Problems = s.AllProblems()
 	return s
 }

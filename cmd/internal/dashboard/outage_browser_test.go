@@ -184,9 +184,8 @@ func withStaleCopy() *cluster {
 func startsFromAStaleCopy(t *testing.T, open opener) {
 	c := withStaleCopy()
 	x := open(c, desk, "#guest/db1")
-	x.click("#start")
-	x.untilText("dialog", "The newest disks of db1 are on h1, which is unreachable.")
-	x.until("no start is offered", `document.getElementById('do') === null`)
+	x.untilText(".obstacle", "The newest disks of db1 are on h1, which is unreachable.")
+	x.until("no start is offered", `document.getElementById('start').disabled`)
 
 	x = open(c, desk, "#guest/web1")
 	x.click("#start")

@@ -90,6 +90,9 @@ func TestPage(t *testing.T) {
 		"every alarm is listed":          seesEveryAlarm,
 		"guests of a silent host":        seesGuestsOfASilentHost,
 		"the slowest guests have names":  seesSlowestGuests,
+		"only actions that can work":     seesPossibleActions,
+		"an obstacle appears late":       meetsALateObstacle,
+		"a plan rules a move out":        meetsARefusedMove,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -72,6 +72,8 @@ export function planned(work) {
       plans = [];
       try {
         plans = await order('POST', '/v1/plan', work);
+        if (work.move && plans[0]?.stays && enforced())
+          return [{tone: 'bad', refused: true, text: say`${work.move} cannot move: ${ours(plans[0].stays)}`}];
         return [...condensed(plans.flatMap((g) => [describe(g), ...brokenRules(g)])), ...limits];
       } catch (e) {
         const moving = known.status.protections.filter((p) => p.domain === work.move || p.primary === work.drain);

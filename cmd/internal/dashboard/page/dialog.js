@@ -2,18 +2,20 @@
 
 import {h, patch} from './dom.js';
 import {shape} from './words.js';
+import {whyNoAction} from './obstacles.js';
 import {known, look, soon} from './store.js';
 
 const dialog = document.getElementById('order');
 
 // ask shows an order. plan says what it would do, as the cluster is now: {title, what, verb, stamp, no}; no is why it cannot be done. run does
 // it, and reports: say(tone, text) for each step. What takes longer to find out (more) is told when it is known.
-// An order does not begin before the operator has seen each line of more that is marked as harmful.
+// An order does not begin before the operator has seen each line of more that is marked as harmful. A line that is marked as
+// refused withdraws the order.
 export async function ask(plan, run, more) {
   const o = {plan, run, findOut: more, stage: 'asking', steps: [], shown: null, changed: false, more: null};
   await look();
   if (known.lost) o.steps = [refusal(known.lost.error)];
-  o.shown = known.status ? plan() : {title: 'Cluster unreachable', what: []};
+  o.shown = known.status ? current(o) : {title: 'Cluster unreachable', what: []};
   dialog.replaceChildren(); // A reused checkbox would stay ticked.
   draw(o);
   dialog.onclose = () => {
@@ -21,6 +23,12 @@ export async function ask(plan, run, more) {
   }; // the last order's dialog may only now say that it is closed
   dialog.showModal();
   await showMore(o);
+}
+
+// current returns the plan of an order, with the obstacles that all orders share. A lost connection is reported by the request itself.
+function current(o) {
+  const plan = o.plan();
+  return {...plan, no: (!known.lost && whyNoAction()) || plan.no};
 }
 
 // showMore shows what takes longer to find out. o.pending is set until that is known.
@@ -46,14 +54,14 @@ async function go(o) {
   if (o.pending) {
     await o.pending;
     if (o.closed) return null;
-    if ([o.more].flat().some((line) => line.harmful)) {
+    if ([o.more].flat().some((line) => line.harmful || line.refused)) {
       o.stage = 'asking';
       return draw(o);
     }
   }
   await look(); // somebody else may have given orders, or a host may have died
-  const now = o.plan();
-  if (now.stamp !== o.shown.stamp) {
+  const now = current(o);
+  if (now.no || now.stamp !== o.shown.stamp) {
     Object.assign(o, {shown: now, changed: true, stage: 'asking'});
     draw(o);
     return showMore(o);
@@ -84,6 +92,7 @@ function draw(o) {
   if (o.closed) return;
   const {title, what, verb, no, fields} = o.shown;
   const asking = o.stage === 'asking';
+  const offered = asking && !no && verb && ![o.more].flat().some((line) => line?.refused);
   const button = document.activeElement && document.activeElement.id;
   patch(
     dialog,
@@ -118,7 +127,7 @@ function draw(o) {
           {id: 'close', value: 'close', formnovalidate: true, class: asking || o.stage === 'doing' ? '' : 'main'},
           asking && !no ? 'Cancel' : 'Close',
         ),
-        asking && !no && verb && h('button', {id: 'do', class: 'main', value: 'do'}, verb),
+        offered && h('button', {id: 'do', class: 'main', value: 'do'}, verb),
       ),
     ),
   );

@@ -8,10 +8,13 @@ import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
 import {guestsOf, oneGuest} from './picture.js';
 import {known, question} from './store.js';
-import {canPower, canStart, moveGuest, powerGuest, protectGuest, startGuest, unprotectGuest} from './orders.js';
+import {actionBar, isDown, whyHostIsDown, whyNoMove, whyNoProtect, whyNoStart, whyNoUnprotect} from './obstacles.js';
+import {canMove, canPower, canStart, moveGuest, powerGuest, protectGuest, startGuest, unprotectGuest} from './orders.js';
 import {toGuest, toHost} from './routes.js';
 
 const find = (name) => known.status && known.status.protections.find((p) => p.domain === name);
+
+const limitsOf = (name) => (known.status.limits || []).filter((l) => (l.guests || []).includes(name));
 
 const hasPauses = (p) => p && p.mode !== 'restart' && !p.function;
 
@@ -20,9 +23,15 @@ export function guestQuestions(name) {
     const p = find(name);
     return p ? `${p.generation} ${p.phase} ${p.moving}` : 'none';
   };
+  // The next step also depends on the guest's faults, and on which hosts are down.
+  const situation = () => {
+    const faults = problems(known).filter((item) => item.guest === name && !item.advisory);
+    const down = known.status.nodes.filter((n) => isDown(n.name));
+    return [owner(), ...faults.map((item) => item.kind), ...down.map((n) => n.name), limitsOf(name).length].join(' ');
+  };
   return [
     // Hosts may have to try something before they can tell, so this is asked only when the guest's state is another.
-    question('explain', () => (find(name) ? get(guestPath(name) + '/explain', 45000) : null), {stamp: owner}),
+    question('explain', () => (find(name) ? get(guestPath(name) + '/explain', 45000) : null), {stamp: situation}),
     question('failovers', () => get(guestPath(name) + '/failovers'), {stamp: owner}),
     question('tuning', () => (hasPauses(find(name)) ? get(`/v1/guests/${encodeURIComponent(name)}/tuning`) : null)),
     question('history', () => get('/v1/history?domain=' + encodeURIComponent(name))),
@@ -130,10 +139,20 @@ function explained(p) {
   return e && e.phase !== p.phase ? undefined : e;
 }
 
+// nextStep corrects an older leader, which says "nothing to do" whenever it has no work for the guest.
+function nextStep(p, e, limits) {
+  const idle = /^nothing to do/;
+  const faulty = problems(known).some((item) => item.guest === p.domain && (item.degrades || item.kind === 'solo'));
+  if (!idle.test(e.next) || (limits.length === 0 && !faulty)) return e.next;
+  const remedies = new Set(limits.map((l) => l.do).filter(Boolean));
+  return [e.next.replace(idle, 'it needs attention'), ...remedies].join('; ');
+}
+
 function why(p) {
   const e = explained(p);
-  const limits = (known.status.limits || []).filter((l) => (l.guests || []).includes(p.domain));
-  const next = e === undefined ? 'Loading…' : e && h('bdi', null, ours(e.next));
+  const limits = limitsOf(p.domain);
+  const idle = p.phase === 'protected' && !p.moving && !p.waiting && limits.length === 0;
+  const next = e === undefined ? 'Loading…' : e && h('bdi', null, ours(nextStep(p, e, limits)));
   return facts([
     ...limits.map((l) => [
       'At risk',
@@ -146,7 +165,7 @@ function why(p) {
         [h('bdi', null, ours(item.kind === 'paused' ? item.message : item.cause)), item.advice && '. ', h('bdi', null, sentence(item.advice))],
       ]),
     ['Reason', (p.waiting || (p.phase !== 'protected' && p.reason)) && h('bdi', null, ours(p.waiting || p.reason))],
-    ['Next step', (p.phase !== 'protected' || p.moving) && next],
+    ['Next step', !idle && next],
   ]);
 }
 
@@ -160,6 +179,19 @@ function stories() {
     failoverPicture(last),
     older.length > 0 &&
       h('details', null, h('summary', null, many(older.length, 'earlier failover')), older.map(failoverPicture)),
+  ];
+}
+
+function actions({name, p}) {
+  if (!p.phase) return [{id: 'protect', label: 'Protect…', main: true, run: () => protectGuest(name), no: whyNoProtect(p)}];
+  const power = (verb) =>
+    canPower(p) && {id: verb.toLowerCase(), label: verb + '…', run: () => powerGuest(name, verb), no: whyHostIsDown(p)};
+  return [
+    canStart(p) && {id: 'start', label: 'Start…', main: true, run: () => startGuest(name), no: whyNoStart(p)},
+    canMove(p) && {id: 'move', label: say`Move to ${p.backup}…`, run: () => moveGuest(name), no: whyNoMove(p)},
+    power('Reboot'),
+    power('Stop'),
+    {id: 'unprotect', label: 'Unprotect…', run: () => unprotectGuest(name), no: whyNoUnprotect(p)},
   ];
 }
 
@@ -186,23 +218,7 @@ export function guestView(name) {
         shape(tone),
         h('span', null, word, p && tone === 'good' && h('span', {class: 'since'}, ` for ${lasting(p.since)}`)),
       ),
-      h(
-        'div',
-        {class: 'orders'},
-        p
-          ? [
-              canStart(p) &&
-                h('button', {type: 'button', class: 'main', id: 'start', onclick: () => startGuest(name)}, 'Start…'),
-              p.phase === 'protected' &&
-                !p.moving &&
-                h('button', {type: 'button', id: 'move', onclick: () => moveGuest(name)}, say`Move to ${p.backup}…`),
-              canPower(p) &&
-                h('button', {type: 'button', id: 'reboot', onclick: () => powerGuest(name, 'Reboot')}, 'Reboot…'),
-              canPower(p) && h('button', {type: 'button', id: 'stop', onclick: () => powerGuest(name, 'Stop')}, 'Stop…'),
-              h('button', {type: 'button', id: 'unprotect', onclick: () => unprotectGuest(name)}, 'Unprotect…'),
-            ]
-          : h('button', {type: 'button', class: 'main', id: 'protect', onclick: () => protectGuest(name)}, 'Protect…'),
-      ),
+      actionBar(actions(g)),
     ),
     oneGuest(g, known.status.nodes),
     p ? why(p) : h('p', null, 'This guest will stop if its host fails.'),

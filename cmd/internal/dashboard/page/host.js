@@ -3,6 +3,7 @@
 import {get} from './api.js';
 import {h, say} from './dom.js';
 import {bytes, downFirst, hostState, many, shape} from './words.js';
+import {actionBar} from './obstacles.js';
 import {drainHost, undrainHost} from './orders.js';
 import {eventList} from './events.js';
 import {fateList, summary} from './deaths.js';
@@ -56,14 +57,11 @@ export function hostView(name) {
         shape(state.tone),
         h('span', null, state.word, n.leader && ', leader', !n.leader && n.manager && ', manager'),
       ),
-      !n.witness &&
-        h(
-          'div',
-          {class: 'orders'},
-          n.drained || n.leaving
-            ? h('button', {type: 'button', id: 'undrain', onclick: () => undrainHost(name)}, 'Undrain…')
-            : h('button', {type: 'button', id: 'drain', onclick: () => drainHost(name)}, 'Drain…'),
-        ),
+      actionBar([
+        n.drained || n.leaving
+          ? {id: 'undrain', label: 'Undrain…', run: () => undrainHost(name)}
+          : !n.witness && {id: 'drain', label: 'Drain…', run: () => drainHost(name)},
+      ]),
     ),
     h(
       'dl',

@@ -6,7 +6,7 @@
 //   verdict.js  is all well?              picture.js  hosts and guests; rows.js draws those in sight
 //   charts.js   the last hour             events.js   events and alarms
 //   deaths.js   if a host died            guest.js, failover.js, host.js  one of them
-//   orders.js   what may be ordered, in the dialog of dialog.js
+//   orders.js   what may be ordered, in the dialog of dialog.js; obstacles.js says why an action cannot work
 
 import {get} from './api.js';
 import {h, patch, say} from './dom.js';

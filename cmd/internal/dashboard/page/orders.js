@@ -5,6 +5,7 @@ import {h, say} from './dom.js';
 import {at, many, ours} from './words.js';
 import {planned} from './consent.js';
 import {ask} from './dialog.js';
+import * as obstacles from './obstacles.js';
 import {guestsOf} from './picture.js';
 import {known, look} from './store.js';
 
@@ -66,20 +67,23 @@ async function untilProtected(name, tell, closed) {
   });
 }
 
+export const canMove = (p) => p?.phase === 'protected' && !p.moving;
+
 export function moveGuest(name) {
   const work = planned({move: name});
   const plan = () => {
     const p = find(name);
-    if (!p || p.phase !== 'protected')
+    if (!canMove(p))
       return {
         title: say`Move ${name}`,
         what: [],
         stamp: stampOf(p),
-        no: 'The guest cannot be moved until it has a complete replica.',
+        no: p?.moving ? 'The guest is already being moved.' : 'The guest cannot be moved until it has a complete replica.',
       };
     return {
       title: say`Move ${name} to ${p.backup}`,
       stamp: stampOf(p),
+      no: obstacles.whyNoMove(p),
       verb: 'Move guest',
       what: [say`${name} will move from ${p.primary} to ${p.backup}.`, connections(p)],
     };
@@ -133,6 +137,7 @@ export function powerGuest(name, verb) {
     return {
       title,
       stamp: p.primary,
+      no: obstacles.whyHostIsDown(p),
       verb: `${verb} guest`,
       fields: h('label', null, box, ' Force it, and lose any unsaved data'),
       what: stop
@@ -154,11 +159,9 @@ export function powerGuest(name, verb) {
 
 export const canStart = (p) => Boolean(p) && (['off', 'lost'].includes(p.phase) || p.wait?.code === 'dependency');
 
-// staleCopy returns the warning about booting a guest from a copy that lacks its last writes, if that is an option.
-function staleCopy(p, hostDown) {
-  const {node, of, complete, unclean, not_booted: notBooted} = p.spare || {};
-  if (!node || node === p.primary || complete || notBooted || !(p.phase === 'lost' || (p.phase === 'off' && hostDown)))
-    return null;
+// staleCopy returns the warning about booting a guest from a copy that lacks its last writes.
+function staleCopy(p) {
+  const {node, of, unclean} = p.spare;
   return [
     say` Boot from the stale copy on ${node}, and lose all writes after ${at(of)}. `,
     unclean && 'That copy is not crash-consistent, so its file systems and databases may be corrupt. ',
@@ -166,14 +169,13 @@ function staleCopy(p, hostDown) {
   ];
 }
 
-// whereItStarts says what a start without the loss of writes would do.
-function whereItStarts(p, hostDown) {
-  if (p.wait?.code === 'dependency') return say`${p.domain} will start without waiting for ${p.wait.for}.`;
-  const host = p.phase === 'lost' && p.spare?.not_booted ? p.spare.node : p.primary;
-  if (!hostDown) return say`${p.domain} will boot on ${host} from its most recent disks.`;
-  if (p.spare?.complete || p.spare?.not_booted)
-    return say`${p.primary} is unreachable, so ${p.domain} will boot on ${p.spare.node}. Make sure that it is not running on ${p.primary}.`;
-  return null;
+// whereItStarts says what a start without the loss of writes would do, if that is possible. host would boot the guest.
+function whereItStarts(p, host) {
+  if (p.wait?.code === 'dependency' && (host || !['off', 'lost'].includes(p.phase)))
+    return say`${p.domain} will start without waiting for ${p.wait.for}.`;
+  if (!host) return null;
+  if (!obstacles.isDown(p.primary)) return say`${p.domain} will boot on ${host} from its most recent disks.`;
+  return say`${p.primary} is unreachable, so ${p.domain} will boot on ${host}. Make sure that it is not running on ${p.primary}.`;
 }
 
 // startGuest starts a guest that is off, lost or waiting for another one. It has the warnings of hamgr start.
@@ -184,12 +186,11 @@ export function startGuest(name) {
     const p = find(name);
     const title = say`Start ${name}`;
     if (!canStart(p)) return {title, what: [], stamp: stampOf(p), no: 'The guest is not off or lost.'};
-    const hostDown = known.status.nodes.some((n) => n.name === p.primary && n.state === 'silent');
-    const [where, stale] = [whereItStarts(p, hostDown), staleCopy(p, hostDown)];
-    const stamp = [stampOf(p), hostDown, JSON.stringify(p.spare)].join();
-    const stuck = say`The newest disks of ${name} are on ${p.primary}, which is unreachable. Bring that host back to start it without data loss.`;
+    const options = obstacles.startOptions(p);
+    const [where, stale] = [whereItStarts(p, options.host), options.stale && staleCopy(p)];
+    const stamp = [stampOf(p), obstacles.isDown(p.primary), JSON.stringify([options, p.spare])].join();
     if (stamp !== shown) [shown, loseWrites] = [stamp, false]; // The host with the newest disks may be back.
-    if (!where && !stale) return {title, what: [], stamp, no: stuck};
+    if (!where && !stale) return {title, what: [], stamp, no: obstacles.whyNoStart(p)};
     const box = h('input', {
       type: 'checkbox',
       id: 'lose-writes',
@@ -197,7 +198,8 @@ export function startGuest(name) {
       checked: loseWrites,
       onchange: (e) => (loseWrites = e.target.checked),
     });
-    return {title, stamp, verb: 'Start guest', what: [where || stuck], fields: stale && h('label', null, box, stale)};
+    const what = [where || obstacles.whyNoCurrentDisks(p)];
+    return {title, stamp, verb: 'Start guest', what, fields: stale && h('label', null, box, stale)};
   };
   ask(plan, async (tell, closed) => {
     const began = await order('POST', guestPath(name) + '/failover', {lose_newer_writes: loseWrites});
@@ -222,6 +224,7 @@ export function unprotectGuest(name) {
     return {
       title: say`Unprotect ${name}`,
       stamp: stampOf(p),
+      no: obstacles.whyNoUnprotect(p),
       verb: 'Unprotect',
       what: [
         effect[p.phase] || say`${name} will keep running on ${p.primary}.`,
@@ -284,14 +287,12 @@ export function protectGuest(name) {
         stamp: stampOf(p),
         no: p ? 'The guest is already protected.' : 'The guest is not running.',
       };
-    const hosts = known.status.nodes
-      .filter((n) => !n.witness && !n.drained && !n.leaving && n.name !== g.node)
-      .map((n) => n.name);
     return {
       title: say`Protect ${name}`,
       stamp: g.node,
+      no: obstacles.whyNoProtect({primary: g.node}),
       verb: 'Protect',
-      fields: protectFields(hosts),
+      fields: protectFields(obstacles.backupHosts(g.node)),
       what: [
         say`${name} will keep running on ${g.node}.`,
         'hamgr will continuously replicate it to a backup host.',
