@@ -67,7 +67,10 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 	if err := b.Start(ctx, "h1", g); err != nil {
 		return 0, err
 	}
-	for _, line := range own { // The limit ends the wait for a guest that ignores its shutdown.
+	for _, line := range own {
+		if strings.HasPrefix(line, "virsh shutdown") { // The guest ignores this until it has booted.
+			line = fmt.Sprintf("%s && while %[1]s >/dev/null 2>&1; do sleep 1; done", line)
+		}
 		if _, err := r.run("h1", "timeout 600 sh -c '"+strings.ReplaceAll(line, "web1", "g1")+"'"); err != nil {
 			return 0, err
 		}
