@@ -46,6 +46,6 @@ func TestNextStepOfAGuestThatCannotFailOver(t *testing.T) {
 		}))
 	wantNext(t, "paused replication", "so a failure of h1 would stop it; run hamgr protect g1 to resume replication",
 		func(s *situation) {
-			editG1(func(p *Protection) { p.Phase, p.Backup, p.Alone = Solo, "", s.View.Now.Add(time.Hour) })(s)
+			editG1(func(p *Protection) { p.Phase, p.Backup, p.Alone = Solo, "", s.Now.Add(time.Hour) })(s)
 		})
 }
