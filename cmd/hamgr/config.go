@@ -34,7 +34,7 @@ URLs are shown without their credentials, path and query, because these often co
 			if err != nil {
 				return fmt.Errorf("format the configuration: %w", err)
 			}
-			return a.PrintData(settings, string(text))
+			return a.PrintData(settings, text)
 		},
 	}
 

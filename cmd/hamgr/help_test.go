@@ -32,7 +32,7 @@ func TestHelpStartsWithTheFirstSteps(t *testing.T) {
 func TestAllHelpFitsATerminal(t *testing.T) {
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
-		args := append(strings.Fields(c.CommandPath())[1:], "--help")
+		args := strings.Fields(c.CommandPath() + " --help")[1:]
 		for _, columns := range []uint16{80, 100} {
 			help := commandtest.InTerminal(t, columns, func(w io.Writer) { run(t.Context(), args, w, w) })
 			for line := range strings.SplitSeq(help, "\n") {
