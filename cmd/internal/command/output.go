@@ -140,7 +140,7 @@ func (a *App) PrintJSON(v any, indent string) error {
 			fmt.Fprintf(&out, `\u%04x`, unit)
 		}
 	}
-	_, err := io.WriteString(a.Out, out.String())
+	_, err := io.WriteString(Unfiltered(a.Out), out.String()) // A SafeWriter would wrap it.
 	return err
 }
 

@@ -21,14 +21,16 @@ const (
 
 var (
 	// word also matches a quoted argument or path that contains spaces.
-	word = regexp.MustCompile(`(?:'[^']*'|"/[^"]*")\S*|\S+`)
+	word = regexp.MustCompile(`(?:'[^']*'(?:\\''[^']*')*|"/[^"]*")\S*|\S+`)
 	// lastColumn matches the start of a row of aligned columns, up to its last cell.
 	lastColumn = regexp.MustCompile(`^.*\S  +`)
+	// commented matches the program, the arguments and the comment of an indented command.
+	commented = regexp.MustCompile(`^ +([\w-]+)((?:'[^']*'|\\'|[^'\\])*?)  +# (.*)`)
 	// label matches the start of a message, such as "warning: ".
 	label = regexp.MustCompile(`^\S{1,12}: `)
 
 	// programs are the first words of the commands that messages suggest, and prose lists the words that end them.
-	programs = strings.Fields("hamgr hamgr-client virsh systemctl journalctl cp rm")
+	programs = strings.Fields("hamgr hamgr-client hamgr-witness virsh systemctl journalctl cp rm ip modprobe sysctl")
 	prose    = strings.Fields("a after again an and are as at because before but by can cannot does first for from " +
 		"has if in instead is it its of on once or so that the there to until when which while will with would")
 )
@@ -49,13 +51,15 @@ func textWidth(text string) (columns int) {
 
 // unbreakable splits text into words and commands. Each part begins with the spaces that precede it.
 func unbreakable(text string) (parts []string) {
-	end, inCommand := 0, false
+	start, end, inCommand := 0, 0, false
 	for _, at := range word.FindAllStringIndex(text, -1) {
 		w := text[at[0]:at[1]]
-		if inCommand && !slices.Contains(prose, w) {
-			parts[len(parts)-1] += text[end:at[1]]
+		// Several spaces separate the cells of a row, whose guest can have the name of a program.
+		if inCommand && at[0] == end+1 && !slices.Contains(prose, w) {
+			parts[len(parts)-1] = text[start:at[1]]
 		} else {
-			parts = append(parts, text[end:at[1]])
+			start = end
+			parts = append(parts, text[start:at[1]])
 			inCommand = slices.Contains(programs, w)
 		}
 		inCommand = inCommand && !strings.ContainsAny(w[len(w)-1:], ".,;:)")
@@ -67,7 +71,8 @@ func unbreakable(text string) (parts []string) {
 	return parts
 }
 
-// wrap breaks a line, and indents all lines but the first by hang. A long path or command is indented less.
+// wrap breaks a line, and indents all lines but the first by hang. A long path or command is indented less, but never
+// starts in the first column, where text from a guest could forge a row.
 func wrap(line string, hang, columns int) string {
 	if hang > columns-minWrapped {
 		hang = belowIndent
@@ -77,7 +82,7 @@ func wrap(line string, hang, columns int) string {
 	for _, part := range unbreakable(line) {
 		if used > 0 && used+textWidth(part) > columns {
 			part = strings.TrimLeft(part, " ")
-			part = strings.Repeat(" ", max(0, min(hang, columns-textWidth(part)))) + part
+			part = strings.Repeat(" ", max(1, min(hang, columns-textWidth(part)))) + part
 			out.WriteByte('\n')
 			used = 0
 		}
@@ -105,8 +110,12 @@ func fit(text string, columns int) string {
 func fitLine(line string, columns int) string {
 	indent := line[:len(line)-len(strings.TrimLeft(line, " "))]
 	// A shell would run the rest of a wrapped comment, so the comment of an indented command moves above it.
-	if command, comment, ok := strings.Cut(line, "  # "); ok && indent != "" {
-		return indent + "# " + comment + "\n" + strings.TrimRight(command, " ")
+	if m := commented.FindStringSubmatch(line); m != nil && slices.Contains(programs, m[1]) {
+		var out strings.Builder
+		for comment := range strings.SplitSeq(wrap(m[3], 0, columns-len(indent+"# ")), "\n") {
+			out.WriteString(indent + "# " + strings.TrimSpace(comment) + "\n")
+		}
+		return out.String() + indent + m[1] + m[2]
 	}
 	for _, start := range []*regexp.Regexp{lastColumn, label} {
 		if prefix := start.FindString(line); prefix != "" {
@@ -142,7 +151,9 @@ func fitTable(rows [][]string, columns int) string {
 		for i, cell := range row[:kept] {
 			line += strings.Repeat(" ", starts[i]-textWidth(line)) + cell
 		}
-		out.WriteString(wrap(line, starts[kept-1], columns) + "\n")
+		if strings.TrimSpace(line) != "" { // A row that continues the previous one can have only moved cells.
+			out.WriteString(wrap(line, starts[kept-1], columns) + "\n")
+		}
 
 		var moved []string
 		for i := kept; i < len(head); i++ {

@@ -89,7 +89,7 @@ func (a *app) checkEventSubject(ctx context.Context, guest string, list []core.E
 func (a *app) followEvents(ctx context.Context, list []core.Event, filter eventFilter) error {
 	lastIndex := uint64(0)
 	if !a.JSON() {
-		showEventHeader(a.Out)
+		showEventHeader(command.SafeWriter{W: a.Out})
 	}
 	for {
 		for _, e := range filter.apply(list) {

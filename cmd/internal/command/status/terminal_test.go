@@ -1,10 +1,12 @@
 package status
 
 import (
+	"context"
 	"io"
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/commandtest"
 )
@@ -35,6 +37,19 @@ func TestCommandsFitATerminal(t *testing.T) {
 	}
 }
 
+func TestFollowedEventsFitATerminal(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	a := &app{App: &command.App{}}
+	shown := commandtest.InTerminal(t, 80, func(terminal io.Writer) {
+		a.Out = terminal
+		_ = a.followEvents(ctx, nil, eventFilter{}) // It ends after the header.
+	})
+	if !strings.HasSuffix(shown, "WHERE AND\n    WHY\n") {
+		t.Errorf("got %q, want a wrapped header", shown)
+	}
+}
+
 func TestCheckPutsUrgentResultsFirstInATerminal(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/check"] = []any{[]apiv1.CheckResult{
@@ -62,6 +77,9 @@ qemu        ok       11.1
 		if got := onScreen(t, 80, n.URL, line); got != want {
 			t.Errorf("%s: got\n%s\nwant\n%s", line, got, want)
 		}
+	}
+	if got := onScreen(t, 80, n.URL, "check -o wide"); !strings.Contains(got, "DO\ndiffers: a  note     pauses     wait\n") {
+		t.Errorf("got\n%s\nwith -o wide, want all rows in the order of the checks", got)
 	}
 	n.Want(t, 1, "DO\ndiffers: a  note     pauses     wait\nremark", "", "check")
 }

@@ -46,6 +46,16 @@ func TestTrace(t *testing.T) {
 		}
 	}
 
+	slow := apiv1.Failover{Domain: "web1", Generation: 3}
+	slow.Add(apiv1.Decided, start)
+	slow.Add(apiv1.Received, start.Add(20*time.Second))
+	n.Answers[path] = []any{[]apiv1.Failover{f, slow, later}}
+	for columns, bar := range map[uint16]string{80: "command received          " + strings.Repeat("#", 30), 20: " #"} {
+		if got := onScreen(t, columns, n.URL, "trace web1 3"); !strings.HasSuffix(got, bar+"\n") {
+			t.Errorf("got\n%s\nat %d columns, want %q at the end", got, columns, bar)
+		}
+	}
+
 	file := filepath.Join(t.TempDir(), "f.svg")
 	n.Want(t, 0, "failover 2", "", "trace", "web1", "2", "--svg", file)
 	text, err := os.ReadFile(file)

@@ -23,7 +23,7 @@ func showTimeline(w io.Writer, f apiv1.Failover) {
 	width := timelineWidth
 	if columns := command.Columns(w); columns > 0 { // A wrapped bar would lose its position.
 		for _, step := range steps {
-			width = max(1, min(width, columns-len(stepLine(0, 0, step.event, ""))))
+			width = max(1, min(width, columns-len(stepLine(step.end, step.took, step.event, ""))))
 		}
 	}
 	for _, step := range steps {
