@@ -1,10 +1,13 @@
 package main
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 func TestConfigShowHidesSecrets(t *testing.T) {
@@ -31,6 +34,11 @@ alarms:
 			if code != 0 || !strings.Contains(out.String(), want) || strings.Contains(out.String(), "SECRET") {
 				t.Fatalf("got exit code %d and\n%s\nwant %q and no secrets", code, out.String(), want)
 			}
+		}
+
+		args := []string{"config", "show", "--config", file, "-o", format}
+		if got := commandtest.InTerminal(t, 10, func(w io.Writer) { run(t.Context(), args, w, w) }); got != out.String() {
+			t.Errorf("got\n%s\nin a narrow terminal, want the same lines as in a pipe", got)
 		}
 	}
 }
