@@ -1,5 +1,6 @@
-// Command walkthrough reads docs/walkthrough.md, runs its commands on three empty hosts, and compares their output with
-// what the page shows. The lab's client plays the user's workstation, the DHCP server and the Internet.
+// Command walkthrough runs the commands of docs/walkthrough.md on three empty hosts, followed by those in the first
+// section of docs/outage.md, and compares their output with what the pages show. The lab's client plays the user's
+// workstation, the DHCP server and the Internet.
 package main
 
 import (
@@ -15,12 +16,10 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-const pagePath = "docs/walkthrough.md"
-
 func main() {
 	lab.Init()
 	deb := flag.String("package", "", "hamgr's .deb")
-	out := flag.String("out", "out/walkthrough", "directory for the hosts' disks and logs")
+	out := flag.String("out", "out/walkthrough", "directory for the hosts' disks and logs, and the transcript")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -33,11 +32,7 @@ func main() {
 }
 
 func run(ctx context.Context, deb, out string) error {
-	page, err := os.ReadFile(pagePath)
-	if err != nil {
-		return err
-	}
-	blocks, err := parsePage(string(page))
+	blocks, err := readManual(os.DirFS("docs"))
 	if err != nil {
 		return err
 	}
@@ -58,7 +53,13 @@ func run(ctx context.Context, deb, out string) error {
 	}
 	defer site.stop()
 
-	u := &user{lab: site.lab, deb: deb}
+	transcript, err := os.Create(filepath.Join(out, "transcript.txt"))
+	if err != nil {
+		return err
+	}
+	defer transcript.Close()
+
+	u := &user{lab: site.lab, deb: deb, transcript: transcript}
 	defer u.logOut()
 	for i, s := range steps {
 		if err := s.run(ctx, u, blocks[i]); err != nil {

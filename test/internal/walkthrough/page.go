@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
 	"strings"
 )
@@ -25,6 +26,22 @@ var (
 	indentedFence  = regexp.MustCompile("(?m)^[ \t>]+```")
 	prompt         = regexp.MustCompile(`^(h[1-3])\$ (.*)`)
 )
+
+// readManual returns the code blocks of the walkthrough, and those in the first section of the outage guide.
+func readManual(docs fs.FS) ([]block, error) {
+	walkthrough, err := fs.ReadFile(docs, "walkthrough.md")
+	if err != nil {
+		return nil, err
+	}
+	outage, err := fs.ReadFile(docs, "outage.md")
+	if err != nil {
+		return nil, err
+	}
+	const heading = "\n## "
+	_, sections, _ := strings.Cut(string(outage), heading)
+	first, _, _ := strings.Cut(sections, heading)
+	return parsePage(string(walkthrough) + heading + first)
+}
 
 // parsePage returns the code blocks of a Markdown page.
 func parsePage(page string) ([]block, error) {

@@ -1,9 +1,12 @@
 package main
 
 import (
+	"errors"
+	"io/fs"
 	"reflect"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -19,6 +22,14 @@ func TestParsePage(t *testing.T) {
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestReadManualNeedsBothPages(t *testing.T) {
+	for _, only := range []string{"walkthrough.md", "outage.md"} {
+		if _, err := readManual(fstest.MapFS{only: {}}); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("with only %s: got the error %v, want a missing file", only, err)
+		}
 	}
 }
 

@@ -2,7 +2,7 @@ package main
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"slices"
 )
 
@@ -13,7 +13,7 @@ type step struct {
 	before, after func(*user, context.Context) error
 }
 
-// steps contains one entry for each code block of the page.
+// steps contains one entry for each code block that readManual returns.
 var steps = []step{
 	{section: "Prepare the hosts", hosts: hosts, before: (*user).copyPackage, after: (*user).adaptSettings},
 	{section: "Prepare the hosts", hosts: hosts},
@@ -23,17 +23,19 @@ var steps = []step{
 	{section: "Create a guest", hosts: hosts[:1]},
 	{section: "Protect the guest", after: (*user).logIn},
 	{section: "Fail over", before: (*user).cutPower, after: (*user).checkSession},
-	{section: "Fail over", before: (*user).restorePower, after: (*user).checkSession},
+	{section: "One host of three is down", after: (*user).lookAround},
+	{section: "One host of three is down", before: (*user).restorePower, after: (*user).checkSession},
 }
 
-// checkSteps returns an error if the page has changed so that the steps no longer fit its blocks.
+// checkSteps returns an error if a page has changed so that the steps no longer fit its blocks.
 func checkSteps(blocks []block) error {
 	fits := func(s step, b block) bool {
 		hasPrompts := slices.ContainsFunc(b.commands, func(c command) bool { return c.host != "" })
 		return s.section == b.section && hasPrompts == (s.hosts == nil)
 	}
 	if !slices.EqualFunc(steps, blocks, fits) {
-		return fmt.Errorf("the code blocks of %s have changed; update test/internal/walkthrough/steps.go", pagePath)
+		return errors.New("the code blocks of docs/walkthrough.md or docs/outage.md have changed; " +
+			"update test/internal/walkthrough/steps.go")
 	}
 	return nil
 }

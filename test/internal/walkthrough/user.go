@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -20,7 +21,8 @@ type user struct {
 	join      string // the command that hamgr cluster init has printed
 	session   *session
 
-	differences error // between the output and the page
+	transcript  io.Writer // receives each hamgr command and its output
+	differences error     // between the output and the page, or the terminal's width
 }
 
 func (u *user) copyPackage(context.Context) error {
@@ -50,6 +52,16 @@ END`, input.ProbeESP() == nil)
 }
 
 func (u *user) checkHosts(ctx context.Context) error { return u.onEachHost(ctx, "hamgr check") }
+
+// lookAround runs other commands that a user would try during an outage, so that their width is checked too.
+func (u *user) lookAround(ctx context.Context) error {
+	for _, args := range []string{"node list", "status web1", "explain web1", "disks web1", "trace web1"} {
+		if err := u.enter(ctx, "h2", command{script: "hamgr " + args}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (u *user) onEachHost(ctx context.Context, script string) error {
 	for _, host := range hosts {
