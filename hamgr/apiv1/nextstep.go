@@ -15,8 +15,8 @@ const (
 )
 
 // NextStep returns e.Next. If the leader has no work for the guest, but the status shows that the guest is at risk or
-// has a fault, the result says so and names the remedy. A risk that e.Next already contains is not repeated, so clients
-// can apply it to the explanation of any version.
+// has a fault, the result says so. It adds each risk that e.Next lacks, with its remedy, so clients can apply it to the
+// explanation of any version.
 func (s Status) NextStep(e core.Explanation) string {
 	state, idle := strings.CutPrefix(e.Next, nothingToDo)
 	if !idle {
@@ -62,7 +62,7 @@ func (s Status) faultsOf(guest ProtectionStatus) (list []risk) {
 		suspendedOnRequest := p.Kind == problem.Paused && !facts.Asleep && !facts.Panicked
 		switch {
 		case p.Advisory, suspendedOnRequest, p.Kind == problem.AtRisk:
-		case p.Degrades:
+		case p.Degrades, p.Kind == problem.SeedFailed: // The leader names these faults by their cause.
 			list = append(list, risk{p.Cause, p.Advice})
 		default:
 			list = append(list, risk{p.Message, p.Advice})

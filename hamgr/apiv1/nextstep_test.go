@@ -11,6 +11,7 @@ func TestNextStep(t *testing.T) {
 		idle      = "nothing to do: it is protected"
 		attention = "it needs attention: it is protected, but "
 		noQuorum  = "it would not survive the failure of h2 or h3: no quorum; start h1"
+		noSeed    = "its disks cannot be seeded on h1: no space"
 		replace   = "; if h1 cannot be repaired, replace it"
 	)
 	limit := func(node, guest, why, do string) core.Limit {
@@ -55,6 +56,18 @@ func TestNextStep(t *testing.T) {
 		"degraded and at risk": {
 			func(s *Status) { oneDead(s); s.Protections[0].Degraded = "vda is full" },
 			attention + "vda is full", attention + "vda is full; also, " + noQuorum + replace},
+		"a fault that the leader has named": {
+			func(s *Status) { s.Protections[0].Seed = core.SeedState{Host: "h1", Problem: "no space"} },
+			attention + noSeed, attention + noSeed},
+		"a fault without advice": {func(s *Status) { s.Protections[0].Degraded = "vda is full" }, idle,
+			attention + "vda is full"},
+		"the leader has work for a degraded guest": {func(s *Status) { s.Protections[0].Degraded = "vda is full" },
+			"move it from h2 to h3", "move it from h2 to h3"},
+		"two managers are down": {
+			func(s *Status) {
+				oneDead(s)
+				s.Nodes = append(s.Nodes, NodeStatus{Node: core.Node{Name: "h4"}, Manager: true, State: "silent"})
+			}, idle, attention + noQuorum + "; if h1 or h4 cannot be repaired, replace it"},
 		"advisory": {func(s *Status) { s.Protections[0].Stats = &Stats{ClockLoss: 2} }, idle, idle},
 		"suspended": {func(s *Status) { s.Protections[0].Suspended = true },
 			idle + ", and suspended", idle + ", and suspended"},

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -38,12 +39,34 @@ func TestInspectorReservesNothing(t *testing.T) {
 	wantEqual(t, "the replicas on h2", d.placement.replicas["h2"], 0)
 }
 
+func TestNextStepOfAGuestThatIsOff(t *testing.T) {
+	const start = "; run hamgr start g1 to start it"
+	for want, change := range map[string]func(*Protection){
+		"nothing to do: it is off, and will be protected when it starts" + start: func(*Protection) {},
+		"it needs attention: it is off, and vda is full" + start:                 func(p *Protection) { p.Degraded = "vda is full" },
+		"it needs attention: it is off, because br0 is missing; fix the cause, then run hamgr start g1": func(p *Protection) {
+			p.Refused, p.RefusedAt = map[string]string{p.Primary: "br0 is missing"}, p.Since
+		},
+	} {
+		s := healthySituation(t, editG1(func(p *Protection) { p.Phase, p.Backup = Off, "" }), editG1(change))
+		if e, err := Explain(s.State, s.View, "g1"); err != nil || e.Next != want {
+			t.Errorf("got %q and %v, want %q", e.Next, err, want)
+		}
+	}
+}
+
 func TestNextStepOfAGuestThatCannotFailOver(t *testing.T) {
-	wantNext(t, "failed start", "it needs attention: hamgr start g1 would start it",
-		editG1(func(p *Protection) {
-			p.Phase, p.Backup = Off, ""
-			p.Refused, p.RefusedAt = map[string]string{p.Primary: "no bridge"}, p.Since
-		}))
+	s := healthySituation(t, editG1(func(p *Protection) { p.Degraded = "vda is full" }))
+	const want = "it needs attention: it is protected, but vda is full"
+	if e, err := Explain(s.State, s.View, "g1"); err != nil || e.Next != want {
+		t.Errorf("got %q and %v, want %q", e.Next, err, want)
+	}
+	s = healthySituation(t, editG1(func(p *Protection) { p.Power = Power{Time: s.Now} }))
+	if e, err := Explain(s.State, s.View, "g1"); err != nil || !strings.Contains(e.Next, "has been pending since") {
+		t.Errorf("got %q and %v, want the pending stop", e.Next, err)
+	}
+	wantNext(t, "suspended", "it is suspended and has no replica, so a failure of h1 would stop it",
+		editG1(func(p *Protection) { p.Phase, p.Backup, p.Suspended = Solo, "", true }))
 	wantNext(t, "paused replication", "so a failure of h1 would stop it; run hamgr protect g1 to resume replication",
 		func(s *situation) {
 			editG1(func(p *Protection) { p.Phase, p.Backup, p.Alone = Solo, "", s.Now.Add(time.Hour) })(s)

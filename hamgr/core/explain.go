@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -57,7 +58,10 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 	}
 	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Events: []Event{}}
 	e.Next, e.Wait = nextStep(s, v, p)
-	e.Next += but(p.Power.describe()) + but(describeFaults(p.Faults(v.Now)))
+	e.Next += but(p.Power.describe())
+	if faults := describeFaults(p.Faults(v.Now)); !strings.Contains(e.Next, faults) {
+		e.Next += but(faults)
+	}
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}

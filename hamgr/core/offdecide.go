@@ -1,6 +1,10 @@
 package core
 
-import "github.com/hamgr/hamgr/internal/shell"
+import (
+	"time"
+
+	"github.com/hamgr/hamgr/internal/shell"
+)
 
 // off decides for a guest that is off. It is started to complete a reboot, or after its host has booted if it has
 // autostart. Otherwise it waits for its user.
@@ -16,13 +20,22 @@ func (d *decider) off(p Protection) decision {
 		return propose(p, d.state.StartCommand(p, "it powered off during a requested reboot"))
 	case p.Power.Pending():
 		return waitOn(WaitHost, p.Primary, "waiting for %s to start it", p.Primary)
-	case !p.Booted && len(p.Faults(d.view.Now)) > 0: // Explain appends the faults.
-		return wait("it needs attention: hamgr start %s would start it", shell.Arg(p.Domain))
 	case !p.Booted:
-		return wait("nothing to do: it is off, and will be protected when it starts; run hamgr start %s to start it",
-			shell.Arg(p.Domain))
+		return decision{why: func() string { return p.startAdvice(d.view.Now) }}
 	case p.refusedBy(p.Primary, d.view.Now) || !d.view.alive(p.Primary):
 		return waitOn(WaitRetry, p.Primary, "it is set to autostart; hamgr will retry shortly")
 	}
 	return propose(p, d.state.StartCommand(p, p.Primary+" has booted, and the guest is set to autostart"))
+}
+
+// startAdvice is the next step of a guest that stays off until its user starts it.
+func (p Protection) startAdvice(now time.Time) string {
+	start := "run hamgr start " + shell.Arg(p.Domain)
+	switch faults := describeFaults(p.Faults(now)); {
+	case p.startFailure() != "": // That fault says that the guest is off.
+		return "it needs attention: " + faults + "; fix the cause, then " + start
+	case faults != "":
+		return "it needs attention: it is off, and " + faults + "; " + start + " to start it"
+	}
+	return "nothing to do: it is off, and will be protected when it starts; " + start + " to start it"
 }
