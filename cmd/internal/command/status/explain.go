@@ -37,23 +37,18 @@ would affect the protected guests.`,
 }
 
 // explainGuest prints a guest's explanation. Only the status says whether the guest is down. It also has the risks
-// that an older leader lists as problems, but omits from the next step.
+// that an older leader omits from the next step. The JSON output is the leader's response, and needs no status.
 func (a *app) explainGuest(ctx context.Context, guest string) error {
-	e, err := client.Get[core.Explanation](ctx, a.Client(), command.ProtectionPath(guest)+"/explain")
-	if err != nil {
-		return err
-	}
-
-	var s apiv1.Status
-	if !a.JSON() || len(e.Problems) > 0 {
+	return command.Show(ctx, a.App, command.ProtectionPath(guest)+"/explain", func(w io.Writer, e core.Explanation) {
 		ctx, cancel := context.WithTimeout(ctx, command.ResponseTimeout)
 		defer cancel()
-		if s, err = a.Client().Status(ctx); err != nil {
+		s, err := a.Client().Status(ctx)
+		if err != nil {
 			a.Warnf("cannot tell whether %s is down: %v", e.Domain, err)
 		}
-	}
-	e.Next = s.NextStep(e)
-	return a.Print(e, func(w io.Writer) { showExplanation(w, e, s.Outages(e.Domain)) })
+		e.Next = s.NextStep(e)
+		showExplanation(w, e, s.Outages(e.Domain))
+	})
 }
 
 // explainCluster prints the cluster's problems, and then the forecast. The problems are shown even if there is no

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -37,9 +38,14 @@ func TestExplainNamesTheRiskThatAnOlderLeaderOmits(t *testing.T) {
 
 	n.Answers["GET /v1/protections/web1/explain"] = []any{e}
 	n.Want(t, 0, "Next step: "+want, "", "explain", "web1")
-	n.Want(t, 0, e.Next, "", "explain", "web1", "-o", "json") // Without problems, the status is not requested.
+}
 
-	e.Problems = []string{s.Limits[0].String()}
-	n.Answers["GET /v1/protections/web1/explain"] = []any{e}
-	n.Want(t, 0, `"next": "`+want, "", "explain", "web1", "-o", "json")
+// A script may explain every guest during an outage, and each status costs as much as an explanation.
+func TestExplainAsJSONNeedsNoStatus(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeUnreachable, "", "the status was requested")}
+	n.Answers["GET /v1/protections/web1/explain"] = []any{core.Explanation{Domain: "web1", Problems: []string{"web1 is solo"}}}
+	if code, out, errOut := n.Hamgr(t, "explain", "web1", "-o", "json"); code != 0 || !strings.Contains(out, "web1 is solo") || errOut != "" {
+		t.Errorf("got exit code %d, %q and %q, want the explanation without a warning", code, out, errOut)
+	}
 }
