@@ -189,9 +189,9 @@ func (s *Server) statusOrLocal(r *http.Request, in json.RawMessage) (any, error)
 	q, forwarded := r.URL.Query(), r.Header.Get(apiv1.Forwarded) != ""
 	switch {
 	case q.Has("local") && s.stale() == nil:
-		return s.collectStatus(false), nil
+		return withAccess(r, s.collectStatus(false)), nil
 	case q.Get("host") != "", q.Has("host") && !forwarded: // An older node forwards the request without adding its name.
-		return s.hostAsManagersSee(r, cmp.Or(q.Get("host"), s.Node)), nil
+		return withAccess(r, s.hostAsManagersSee(r, cmp.Or(q.Get("host"), s.Node))), nil
 	case forwarded:
 		return s.statusForNodes()
 	}

@@ -56,10 +56,13 @@ func TestRoles(t *testing.T) {
 				t.Errorf("%v: %s: %s, want %d", c, request, resp.Status, want)
 			}
 		}
-		if wants["GET /v1/status"] == http.StatusOK {
-			status, err := client.NewClient(srv.URL, nil).Status(t.Context())
+		if wants["GET /v1/status"] != http.StatusOK {
+			continue
+		}
+		for _, path := range []string{"/v1/status", "/v1/status?local", "/v1/status?host=h2"} {
+			status, err := client.Get[apiv1.Status](t.Context(), client.NewClient(srv.URL, nil), path)
 			if want := c.role == apiv1.Viewer; err != nil || status.ReadOnly != want {
-				t.Errorf("%v: got ReadOnly = %t and %v, want %t", c, status.ReadOnly, err, want)
+				t.Errorf("%v: %s: got ReadOnly = %t and %v, want %t", c, path, status.ReadOnly, err, want)
 			}
 		}
 	}

@@ -24,9 +24,14 @@ func (s *Server) status(r *http.Request, _ json.RawMessage) (any, error) {
 		err = json.Unmarshal(text, &st)
 	}
 	st.Node = s.Node // who was asked, also when the leader has answered for it
+	return withAccess(r, st), err
+}
+
+// withAccess adds what the caller may do. The node that the caller has asked must add that, and after any cache.
+func withAccess(r *http.Request, st apiv1.Status) apiv1.Status {
 	c, limited := r.Context().Value(callerKey{}).(caller)
 	st.ReadOnly = limited && c.role != apiv1.Operator
-	return st, err
+	return st
 }
 
 // statusForNodes returns the whole status for another node. Requests that arrive while it is being collected share the
