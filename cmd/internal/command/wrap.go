@@ -30,8 +30,9 @@ var (
 	label = regexp.MustCompile(`^\S{1,12}: `)
 
 	// programs are the first words of the commands that messages suggest, and prose lists the words that end them.
-	programs = strings.Fields("hamgr hamgr-client hamgr-witness virsh systemctl journalctl cp rm ip modprobe sysctl")
-	prose    = strings.Fields("a after again an and are as at because before but by can cannot does first for from " +
+	programs = strings.Fields("hamgr hamgr-client hamgr-witness virsh systemctl journalctl cp rm ip modprobe sysctl " +
+		"echo chmod chown ovs-vsctl swapoff systemd-tmpfiles")
+	prose = strings.Fields("a after again an and are as at because before but by can cannot does first for from " +
 		"has if in instead is it its of on once or so that the there to until when which while will with would")
 )
 

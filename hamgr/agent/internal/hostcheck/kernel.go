@@ -63,7 +63,8 @@ func hugePages(read reader) (problem, advice string) {
 		return "", ""
 	}
 	return "guests lose their transparent huge pages when they fail over or move to this host",
-		"run echo 'w /" + shmemTHPFile + " - - - - advise' > /etc/tmpfiles.d/shmem-thp.conf && systemd-tmpfiles --create"
+		"put the line 'w /" + shmemTHPFile + " - - - - advise' into /etc/tmpfiles.d/shmem-thp.conf, " +
+			"and run systemd-tmpfiles --create"
 }
 
 // slowSRCU warns about kernels before 6.11 (commit c9b35a6f4ede). Each pause of a guest removes one irqfd per virtio
