@@ -56,7 +56,7 @@ func prints(s *source, call *ast.CallExpr) bool {
 	}
 	m, ok := call.Fun.(*ast.SelectorExpr)
 	// These methods of App encode their argument.
-	if ok && slices.Contains([]string{"Finish", "Printf", "PrintJSON"}, m.Sel.Name) {
+	if ok && slices.Contains([]string{"Finish", "Printf", "PrintData", "PrintJSON"}, m.Sel.Name) {
 		return true
 	}
 	return f.Params().Len() == 2 && f.Params().At(1).Type().String() == "func(io.Writer)" ||
