@@ -42,11 +42,6 @@ func seesPossibleActions(_ *testing.T, open opener) {
 		readOnly       = func(s *apiv1.Status) { s.ReadOnly = true }
 		noLeader       = func(s *apiv1.Status) { s.Leader = "" }
 	)
-	onlyMissedHere := func(s *apiv1.Status) { // Another guest of h1 shows that the other managers still hear that host.
-		other := s.Protections[0]
-		other.Domain, other.Phase, other.Wait.Code = "web2", core.Protected, core.WaitNotDeclaredDead
-		s.Protections = append(s.Protections, other)
-	}
 	const web1, all, none = "guest/web1", "move reboot stop unprotect", "-move -reboot -stop -unprotect"
 
 	c := newCluster(3)
@@ -58,8 +53,6 @@ func seesPossibleActions(_ *testing.T, open opener) {
 		edits        edits
 		want, reason string
 	}{
-		{web1, edits{off, h1Down, onlyMissedHere}, "start unprotect", ""},
-		{web1, edits{h1Down, waits(core.WaitNotDeclaredDead)}, all, ""},
 		{web1, nil, all, ""},
 		{web1, edits{state(1, "unknown"), state(2, "unknown")}, all, ""},
 		{web1, edits{state(1, "second-path")}, all, ""},
@@ -67,6 +60,7 @@ func seesPossibleActions(_ *testing.T, open opener) {
 		{web1, edits{noLeader}, none, "until the cluster has a leader"},
 		{web1, edits{h1Down, h2Down}, none, "hamgr unprotect --force web1"},
 		{web1, edits{state(1, "process-down")}, none, "Its host, h1, is unavailable (daemon down)."},
+		{web1, edits{h1Down, waits(core.WaitNotDeclaredDead)}, "-move -reboot -stop unprotect", "Its host, h1"},
 		{web1, edits{h2Down}, "-move reboot stop unprotect", "Its backup host, h2, is unavailable (unreachable)."},
 		{web1, edits{state(2, "second-path")}, "-move reboot stop unprotect", "second network only"},
 		{web1, edits{diverged}, "move reboot stop -unprotect", "a second copy with different writes"},

@@ -7,11 +7,8 @@ import {known} from './store.js';
 
 const node = (name) => known.status.nodes.find((n) => n.name === name);
 
-// othersHear reports whether a host is missed by the responding manager alone, so that the leader may still reach it.
-const othersHear = (name) => known.status.protections.some((p) => p.primary === name && p.wait?.code === 'not-declared-dead');
-
 // isDown reports whether hamgr on a host receives no requests.
-export const isDown = (name) => ['silent', 'process-down', 'deaf'].includes(node(name)?.state) && !othersHear(name);
+export const isDown = (name) => ['silent', 'process-down', 'deaf'].includes(node(name)?.state);
 
 // isUnavailable is also true for a host that only the second network reaches, because no guest may be sent there.
 const isUnavailable = (name) => isDown(name) || node(name)?.state === 'second-path';
@@ -61,7 +58,7 @@ export function whyNoCurrentDisks(p) {
 
 export function whyNoUnprotect(p) {
   const force = (why) => [why, ...say` To unprotect it anyway, run hamgr unprotect --force ${p.domain}.`];
-  const dead = isDown(p.primary);
+  const dead = isDown(p.primary) && p.wait?.code !== 'not-declared-dead';
   const awaitsFailover = p.phase === 'protected' || (p.phase === 'recovering' && p.wait?.code === 'dependency');
   if (dead && awaitsFailover) return force(say`The replica on ${p.backup} may be its only copy.`);
   if (p.diverged?.length) return force('It has a second copy with different writes.');
