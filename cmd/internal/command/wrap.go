@@ -20,8 +20,8 @@ const (
 )
 
 var (
-	// word also matches a quoted argument or path that contains spaces.
-	word = regexp.MustCompile(`(?:'[^']*'(?:\\''[^']*')*|"/[^"]*")\S*|\S+`)
+	// word also matches a quoted argument, path or address that contains spaces.
+	word = regexp.MustCompile(`(?:'[^']*'(?:\\''[^']*')*|"[/\d][^"]*")\S*|\S+`)
 	// lastColumn matches the start of a row of aligned columns, up to its last cell.
 	lastColumn = regexp.MustCompile(`^.*\S  +`)
 	// commented matches the program, the arguments and the comment of an indented command.

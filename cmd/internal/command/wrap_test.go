@@ -242,7 +242,7 @@ func TestHelpUsesTheWholeWidthAndRestoresTheOutput(t *testing.T) {
 
 func TestSuggestedSystemCommandsStayWhole(t *testing.T) {
 	for _, suggested := range []string{
-		`echo "127.0.1.1 $(hostname -f)" >> /etc/hosts`, "chmod o-w /var/lib/hamgr", "systemd-tmpfiles --create",
+		`echo "127.0.1.1 $(hostname -f) $(hostname)" >> /etc/hosts`, "chmod o-w /var/lib/hamgr", "systemd-tmpfiles --create",
 	} {
 		if got := fit("to fix that on this host, run "+suggested, 40); !strings.Contains(got, suggested) {
 			t.Errorf("got %q, want %q on one line", got, suggested)
