@@ -313,8 +313,9 @@ func (w *World) awaitsShutdown(fault int) bool {
 
 // countHandover follows each committed entry.
 func (w *World) countHandover(before, now *state) {
+	const unnoticed = 500 * time.Millisecond // how long the leader may still count on a witness that is off
 	if now.managers&^before.managers != 0 && slices.ContainsFunc(w.hosts, func(h *host) bool {
-		return h.isWitness() && h.proc == nil && now.managers.has(h.id)
+		return h.isWitness() && h.proc == nil && now.managers.has(h.id) && w.now < h.halts+unnoticed
 	}) {
 		w.witnessMissedVote = true
 	}

@@ -25,7 +25,7 @@ type World struct {
 	q   queue
 	now time.Duration
 
-	witnessMissedVote bool // a manager was added while a witness with a vote was stopped
+	witnessMissedVote bool // a manager was added just after a witness with a vote had stopped
 
 	net       network
 	hosts     []*host
