@@ -271,8 +271,9 @@ func (s *siteRun) measureFailure(ctx context.Context) error {
 
 func (s *siteRun) measureShutdown(ctx context.Context) error {
 	result, err := s.ShutDown(ctx)
-	if err == nil {
-		s.costs[shutdownTime], s.costs[shutdownCPU] = result.Duration.Seconds(), ms(result.LeaderCPU)
+	if err != nil {
+		return err
 	}
-	return err
+	s.costs[shutdownTime], s.costs[shutdownCPU] = result.Duration.Seconds(), ms(result.LeaderCPU)
+	return nil
 }

@@ -33,7 +33,7 @@ func (p *Progress) Set(done, total uint64) {
 	percent := int(100 * min(done, total) / max(total, 1))
 	switch filled := percent * barWidth / 100; {
 	case CanRedraw(p.out):
-		// Only one line can be redrawn, so a text that leaves no room for the bar is printed once, above it.
+		// Only one line can be redrawn, so a text that leaves no space for the bar is printed once, above it.
 		columns := terminalWidth(p.out)
 		if p.text != "" && columns > 0 && textWidth(p.text)+len(" [] 100%")+barWidth >= columns {
 			p.End()

@@ -127,7 +127,7 @@ func fitLine(line string, columns int) string {
 }
 
 // fitTable aligns rows, of which the first is the header, and wraps the last column under itself. If the columns before
-// it leave no room for that, the last columns move to a line below each row, with their headings as labels.
+// it leave no space for that, the last columns move to a line below each row, with their headings as labels.
 func fitTable(rows [][]string, columns int) string {
 	head := rows[0]
 	starts, kept := make([]int, len(head)+1), 0

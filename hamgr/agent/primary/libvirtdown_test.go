@@ -73,7 +73,7 @@ func TestShutdownForAMoveIsRecognizedWithoutLibvirt(t *testing.T) {
 		want   protocol.Guest
 	}{
 		"QEMU has exited for a move":  {exited, true, protocol.Left},
-		"QEMU has exited by itself":   {exited, false, protocol.Crashed},
+		"QEMU exited unexpectedly":    {exited, false, protocol.Crashed},
 		"QEMU is still running":       {&detector.Process{}, true, protocol.Running},
 		"QEMU's process is not known": {nil, true, protocol.Unknown},
 	} {
