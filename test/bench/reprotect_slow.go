@@ -18,6 +18,10 @@ import (
 
 var slowMoveGiB = flag.Int("slow-move-gib", 8, "section reprotect: data of the guest that moves on hard disks")
 
+// releaseGiB limits the data that the release moves, which can only shorten its time. The hard disks are kept in memory, and
+// the release needs a third copy.
+const releaseGiB = 4
+
 // slowMove is the cost of such a move.
 type slowMove struct {
 	seconds float64 // until the guest is protected again
@@ -29,16 +33,17 @@ func measureSlowMoves(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	now, err := measureSlowMove(ctx, r, current, "")
+	now, err := measureSlowMove(ctx, r, current, "", *slowMoveGiB)
 	if err != nil {
 		return fmt.Errorf("%s: %w", current.name, err)
 	}
-	before, err := measureSlowMove(ctx, r, released, program)
+	before, err := measureSlowMove(ctx, r, released, program, min(*slowMoveGiB, releaseGiB))
 	if err != nil {
 		return fmt.Errorf("%s: %w", released.name, err)
 	}
 
-	time := fmt.Sprintf("from hamgr move until the guest is protected again, with %d GiB of data on hard disks", *slowMoveGiB)
+	time := fmt.Sprintf("from hamgr move until the guest is protected again, with %d GiB of data on hard disks (%d GiB in the release)",
+		*slowMoveGiB, min(*slowMoveGiB, releaseGiB))
 	const space = "the additional space on the host with the guest's image"
 	var errs []error
 	for _, f := range []Figure{
@@ -54,14 +59,14 @@ func measureSlowMoves(ctx context.Context, r *run) error {
 	return errors.Join(errs...)
 }
 
-func measureSlowMove(ctx context.Context, r *run, v variant, program string) (m slowMove, err error) {
-	r.say("%s: a guest with %d GiB of data on hard disks", v.name, *slowMoveGiB)
+func measureSlowMove(ctx context.Context, r *run, v variant, program string, dataGiB int) (m slowMove, err error) {
+	r.say("%s: a guest with %d GiB of data on hard disks", v.name, dataGiB)
 	o := testbed.Options{
 		Hosts: 3, Kind: lab.Stock, Out: filepath.Join(r.out, v.name+"-slow"), Program: program, Progress: io.Discard,
 		Config: unlimitedCopies + patientCluster,
 	}
 	for _, dir := range []string{filepath.Dir(reprotectImage), testbed.DiskDir} {
-		o.Volumes = append(o.Volumes, lab.Volume{Dir: dir, Size: int64(*slowMoveGiB+4) * gib, Speed: &volume.Speed{}})
+		o.Volumes = append(o.Volumes, lab.Volume{Dir: dir, Size: int64(dataGiB+4) * gib, Speed: &volume.Speed{}})
 	}
 	bed, err := testbed.Up(ctx, o)
 	if err != nil {
@@ -78,7 +83,7 @@ func measureSlowMove(ctx context.Context, r *run, v variant, program string) (m 
 			disks.volumes = append(disks.volumes, device)
 		}
 	}
-	if err := l.prepare(ctx, *slowMoveGiB); err != nil {
+	if err := l.prepare(ctx, dataGiB); err != nil {
 		return m, err
 	}
 
