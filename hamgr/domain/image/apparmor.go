@@ -7,8 +7,11 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/hamgr/hamgr/internal/asuser"
 )
 
 // allowWritesInAppArmor lets the guest's QEMU write to an image that was a backing file when the guest started. libvirt
@@ -24,9 +27,9 @@ func allowWritesInAppArmor(ctx context.Context, uuid, path string) error {
 	if err != nil {
 		return err
 	}
-	updated, changed := removeDenyRule(string(rules), path)
-	if !changed {
-		return nil
+	updated, err := removeDenyRule(ctx, string(rules), path)
+	if err != nil || updated == string(rules) {
+		return err
 	}
 	if err := os.WriteFile(rulesFile, []byte(updated), 0o644); err != nil {
 		return err
@@ -38,9 +41,16 @@ func allowWritesInAppArmor(ctx context.Context, uuid, path string) error {
 	return nil
 }
 
-// removeDenyRule removes the AppArmor rule that forbids writing to path.
-func removeDenyRule(rules, path string) (updated string, changed bool) {
-	isDenial := func(line string) bool { return strings.TrimSpace(line) == `deny "`+path+`" w,` }
-	updated = strings.Join(slices.DeleteFunc(strings.SplitAfter(rules, "\n"), isDenial), "")
-	return updated, updated != rules
+// removeDenyRule removes the AppArmor rule that forbids writing to an image. Rules have paths without symbolic links, so
+// that of a logical volume names a device such as /dev/dm-3.
+func removeDenyRule(ctx context.Context, rules, path string) (string, error) {
+	if !filepath.IsAbs(path) { // An image on the network has no rule.
+		return rules, nil
+	}
+	target, err := readStorage(ctx, path, func() (string, error) { return asuser.Read(path, filepath.EvalSymlinks) })
+	if err != nil {
+		return "", fmt.Errorf("find the image in the guest's AppArmor profile: %w", err)
+	}
+	isDenial := func(line string) bool { return strings.TrimSpace(line) == `deny "`+target+`" w,` }
+	return strings.Join(slices.DeleteFunc(strings.SplitAfter(rules, "\n"), isDenial), ""), nil
 }

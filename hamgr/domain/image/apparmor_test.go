@@ -2,26 +2,46 @@ package image
 
 import (
 	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // TestRemoveDenyRule uses the rules that libvirt 11.3 writes for a guest with an overlay.
 func TestRemoveDenyRule(t *testing.T) {
-	const before, denial, after = `  "/var/lib/hamgr/disks/g1/10/vda.qcow2" rwk,
-  "/srv/vms/g1.raw" rk,
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	check.Must(t, err)
+	path := dir + "/g1.raw"
+	check.Must(t, errors.Join(os.WriteFile(path, nil, 0o600), os.Symlink("g1.raw", dir+"/volume"), os.Symlink(".", dir+"/linked")))
+	before := `  "/var/lib/hamgr/disks/g1/10/vda.qcow2" rwk,
+  "` + path + `" rk,
   # don't audit writes to readonly files
-`, `  deny "/srv/vms/g1.raw" w,
-`, `  deny "/srv/vms/g1.raw.old" w,
-  "/srv/vms/g1.raw" rwk,
 `
-	if got, changed := removeDenyRule(before+denial+after, "/srv/vms/g1.raw"); got != before+after || !changed {
-		t.Errorf("got changed = %v, want true, and these rules without the denial:\n%s", changed, got)
-	}
-	if got, changed := removeDenyRule(before+after, "/srv/vms/g1.raw"); got != before+after || changed {
-		t.Errorf("got changed = %v, want false, and the same rules as before:\n%s", changed, got)
+	denial := `  deny "` + path + `" w,
+`
+	after := `  deny "` + path + `.old" w,
+  "` + path + `" rwk,
+`
+	for name, c := range map[string]struct {
+		image, rules, want string
+		err                error
+	}{
+		"a file":                       {image: path, rules: before + denial + after, want: before + after},
+		"a link, like that of LVM":     {image: dir + "/volume", rules: before + denial + after, want: before + after},
+		"a file in a linked directory": {image: dir + "/linked/g1.raw", rules: before + denial + after, want: before + after},
+		"a file without a denial":      {image: path, rules: before + after, want: before + after},
+		"an image on the network":      {image: "rbd:pool/g1", rules: before + denial, want: before + denial},
+		"a missing file":               {image: dir + "/missing", rules: before + denial, err: fs.ErrNotExist},
+	} {
+		if got, err := removeDenyRule(t.Context(), c.rules, c.image); got != c.want || !errors.Is(err, c.err) {
+			t.Errorf("%s: got the error %v and the rules\n%s\nwant %v and\n%s", name, err, got, c.err, c.want)
+		}
 	}
 }
 
