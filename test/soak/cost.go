@@ -44,6 +44,7 @@ var slowTests = map[cost][]string{
 		"TestAllOnKernelWithPlug", "TestBondLosesLink", "TestClockOfDebianGuest", "TestDeviceCosts",
 		"TestDebianOutlivesDiskAndCable", "TestEachFaultOnKernels", "TestFailoverInAVLAN", "TestFirewallReplaced",
 		"TestFirewalldReload", "TestGuestOnNFS", "TestLibvirtKnowsTheRestoredGuest", "TestLockedMemory",
+		"TestGuestKeepsItsImageOnNFS", "TestGuestKeepsItsLogicalVolume",
 		"TestMoveDiskToLogicalVolume", "TestMutantsOfThePlug", "TestNATReplaced", "TestNFSWithRootSquash",
 		"TestOnADistributionsKernel", "TestStaleCopyHasFirmwareState",
 		"TestStalledNFSUnderAForgottenCD", "TestStalledNFSUnderAnOverlay", "TestSwitchIsTold",
@@ -54,8 +55,8 @@ var slowTests = map[cost][]string{
 	slowedDown: {"TestDebianGuest", "TestPostgresRestarted", "TestSlowedGuest", "TestTunedDebian"},
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
-		"TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff", "TestTSCKeepsTimeWithoutAnAgent",
-		"TestTunedGuestKeepsTime", "TestTunedGuestWithKVM", "TestWindowsHardware",
+		"TestGuestKeepsItsImageWithAppArmor", "TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff",
+		"TestTSCKeepsTimeWithoutAnAgent", "TestTunedGuestKeepsTime", "TestTunedGuestWithKVM", "TestWindowsHardware",
 	},
 }
 

@@ -3,7 +3,10 @@
 package testbed
 
 import (
+	"context"
 	"fmt"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/guest/image"
+	"github.com/hamgr/hamgr/test/guest/ledger/server"
 	"github.com/hamgr/hamgr/test/internal/diskload"
 	"github.com/hamgr/hamgr/test/internal/storageserver"
 	"github.com/hamgr/hamgr/test/lab"
@@ -24,15 +28,22 @@ const (
 	ownTemplate = "/var/lib/libvirt/images/g1-template.qcow2"
 	queryBlock  = "virsh qemu-monitor-command g1 query-block"
 
+	// linkedQcow2 lies behind a symbolic link, which AppArmor's rules resolve.
+	linkedQcow2 = "/srv/images/g1-vda.qcow2"
+
 	// layerOnTemplate gives g1 an image on top of the one that it runs from, and takes an internal snapshot of it.
-	layerOnTemplate = "virsh -q snapshot-create-as g1 --disk-only --no-metadata --diskspec vda,file=" + ownQcow2 +
+	layerOnTemplate = "ln -s /var/lib/libvirt/images /srv/images" +
+		" && virsh -q snapshot-create-as g1 --disk-only --no-metadata --diskspec vda,file=" + linkedQcow2 +
 		" && top=$(" + queryBlock + ` | grep -o 'libvirt-[0-9]*-format' | sort -V | tail -1) && virsh qemu-monitor-command g1 \
 '{"execute":"blockdev-snapshot-internal-sync","arguments":{"name":"monday","device":"'$top'"}}' && ` + hasTemplateAndSnapshot
 	hasTemplateAndSnapshot = queryBlock + " | grep -F " + ownTemplate + " | grep -q monday"
 
 	// lastingDiskDir survives a power cut of a UML host, unlike its root file system.
-	lastingDiskDir = "/var/log/lab/disks"
+	lastingDiskDir = DataDir + "/disks"
 	lastingDisks   = "disk_dir: " + lastingDiskDir + "\n"
+
+	mergeCommand = "hamgr disks g1 --merge"
+	asksForMerge = "hamgr status | tr -s ' \\n' ' ' | grep -q '" + mergeCommand + "'"
 
 	attachVolumeGroup = `modprobe -a dm_mod loop && { test -e /dev/loop7 || mknod /dev/loop7 b 7 7; } &&
 echo 'activation { udev_sync=0 udev_rules=0 } devices { obtain_device_list_from_udev=0 }' >/etc/lvm/lvmlocal.conf &&
@@ -64,103 +75,150 @@ func moveTo(t *testing.T, b *Bed, host string) apiv1.ProtectionStatus {
 	return protectedAfter(t, b, before.Generation)
 }
 
-// TestGuestKeepsItsImage takes a guest that writes all the time through a rolling reboot and a power cut.
-func TestGuestKeepsItsImage(t *testing.T) {
-	const lv, onNFS = "/dev/vg/g1", storageserver.Trusting + "/g1.raw"
-	template := image.Disk{File: ownTemplate, Format: "qcow2", SizeMiB: serverDiskMiB}
-	for _, c := range []struct {
-		name   string
-		hosts  Options
-		disk   image.Disk
-		path   string
-		before string // runs on h1 before the guest starts
-		after  string // runs once it has started
-		boot   string // runs after each boot of h1
-		check  string // must succeed in the end
-	}{
-		{
-			name: "qcow2", hosts: Options{Kind: lab.Stock, Config: slowHosts},
-			disk: template, path: ownQcow2, after: layerOnTemplate, check: hasTemplateAndSnapshot,
-		},
-		{
-			name: "volume", hosts: Options{Kind: lab.UML, LVM: true, Config: lastingDisks}, path: lv,
-			disk:   image.Disk{Source: &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: lv}}},
-			before: "truncate -s 200M /var/log/lab/pv && " + attachVolumeGroup + " && vgcreate vg /dev/loop7 && lvcreate -y -n g1 -L 64M vg",
-			boot:   attachVolumeGroup + " && vgchange -ay vg", check: "[ $(blockdev --getro " + lv + ") = 0 ]",
-		},
-		{
-			name: "nfs", hosts: Options{Kind: lab.UML, Config: lastingDisks, Storage: []storageserver.Kind{storageserver.NFS}},
-			disk: image.Disk{File: onNFS, SizeMiB: serverDiskMiB}, path: onNFS,
-		},
-		{
-			name: "apparmor", hosts: Options{Kind: lab.KVM, Config: slowHosts},
-			disk: template, path: ownQcow2, after: layerOnTemplate,
-			check: hasTemplateAndSnapshot + " && grep -q enforce /proc/$(cat /run/libvirt/qemu/g1.pid)/attr/current",
-		},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			c.hosts.Hosts = 3
-			b := own(t, c.hosts, 3)
-			onH1 := func(script string) {
-				t.Helper()
-				if script != "" {
-					onHost(t, b, "h1", script)
-				}
-			}
-			boot := func(host string) {
-				t.Helper()
-				must(t, b.Host(host).Start())
-				must(t, b.Host(host).Ready(t.Context()))
-				if host == "h1" {
-					onH1(c.boot)
-				}
-				must(t, b.WaitCluster(t.Context()))
-			}
-
-			onH1(c.before)
-			g := b.g1(128)
-			g.Disks = []image.Disk{c.disk}
-			must(t, b.Start(t.Context(), "h1", g))
-			onH1(c.after)
-			tell(t, b, "h1", "protect", "g1")
-			r := b.startRecorder(t)
-			r.more(t, 10)
-
-			for _, host := range b.hosts {
-				tell(t, b, host, "drain", host)
-				protectedNow(t, b)
-				onHost(t, b, host, "sync")
-				powerOff(t, b, host)
-				boot(host)
-				tell(t, b, host, "undrain", host)
-				protectedNow(t, b)
-			}
-			tell(t, b, "h3", "balance")
-			awaitOwnImage(t, b, c.path)
-			r.more(t, 10)
-			r.check(t)
-
-			p := protectedNow(t, b)
-			powerOff(t, b, "h1")
-			protectedAfter(t, b, p.Generation)
-			r.more(t, 10)
-			boot("h1")
-			moveTo(t, b, "h1")
-			awaitOwnImage(t, b, c.path)
-			r.more(t, 10)
-			r.check(t)
-			if v := verifyGuest(t, b, "--rate", "1000"); !v.Clean() {
-				t.Errorf("got %+v, want a clean verification", v)
-			}
-
-			r.Stop()
-			tell(t, b, "h1", "unprotect", "g1")
-			onH1("virsh -q destroy g1 && virsh -q start g1 && " + runsFrom(c.path))
-			must(t, b.WaitPing(t.Context(), guestAddr))
-			r.check(t)
-			onH1(c.check)
-		})
+// showOwnImage logs what has become of g1's image on h1. After a failure, it adds the state of that host.
+func showOwnImage(t *testing.T, b *Bed) {
+	log, _ := b.DaemonLog("h1")
+	for line := range strings.Lines(log) {
+		if ownImageEvent.MatchString(line) {
+			t.Logf("h1: %.400s", strings.TrimSpace(line))
+		}
 	}
+	if t.Failed() {
+		ctx, cancel := context.WithTimeout(t.Context(), b.patience*30*time.Second)
+		defer cancel()
+		text, err := b.Run(ctx, "h1", "exec 2>&1; virsh domblklist g1; virsh domblklist --inactive g1; cat "+
+			DiskDir+"/own/* "+lastingDiskDir+"/own/*; hamgr status; hamgr disks g1; hamgr events | tail -40; "+
+			"cat /etc/apparmor.d/libvirt/*.files; dmesg | grep DENIED | tail")
+		t.Log(text, err)
+	}
+}
+
+var ownImageEvent = regexp.MustCompile(`own images|overlay|set.aside|cannot be reused|resync=`)
+
+// ownImageCase is a kind of image on a kind of host.
+type ownImageCase struct {
+	hosts  Options
+	disk   image.Disk
+	path   string
+	before string // runs on h1 before the guest starts
+	after  string // runs once it has started
+	boot   string // runs after each boot of h1
+	check  string // must succeed in the end
+}
+
+func qcow2OnTemplate(hosts lab.Kind) ownImageCase {
+	return ownImageCase{
+		hosts: Options{Kind: hosts, Config: slowHosts},
+		disk:  image.Disk{File: ownTemplate, Format: "qcow2", SizeMiB: serverDiskMiB},
+		path:  linkedQcow2, after: layerOnTemplate, check: hasTemplateAndSnapshot,
+	}
+}
+
+func TestGuestKeepsItsImage(t *testing.T) { qcow2OnTemplate(lab.Stock).run(t) }
+
+func TestGuestKeepsItsImageWithAppArmor(t *testing.T) {
+	c := qcow2OnTemplate(lab.KVM)
+	c.check += " && grep -q enforce /proc/$(cat /run/libvirt/qemu/g1.pid)/attr/current"
+	c.run(t)
+}
+
+func TestGuestKeepsItsLogicalVolume(t *testing.T) {
+	const lv = "/dev/vg/g1"
+	ownImageCase{
+		hosts: Options{Kind: lab.UML, LVM: true, Config: lastingDisks}, path: lv,
+		disk:   image.Disk{Source: &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: lv}}},
+		before: "truncate -s 200M /var/log/lab/pv && " + attachVolumeGroup + " && vgcreate vg /dev/loop7 && lvcreate -y -n g1 -L 64M vg",
+		boot:   attachVolumeGroup + " && vgchange -ay vg", check: "[ $(blockdev --getro " + lv + ") = 0 ]",
+	}.run(t)
+}
+
+func TestGuestKeepsItsImageOnNFS(t *testing.T) {
+	const path = storageserver.Trusting + "/g1.raw"
+	ownImageCase{
+		hosts: Options{Kind: lab.UML, Config: lastingDisks, Storage: []storageserver.Kind{storageserver.NFS}},
+		disk:  image.Disk{File: path, SizeMiB: serverDiskMiB}, path: path,
+	}.run(t)
+}
+
+// run takes a guest that writes all the time through a rolling reboot and a power cut.
+func (c ownImageCase) run(t *testing.T) {
+	c.hosts.Hosts = 3
+	b := own(t, c.hosts, 3)
+	defer showOwnImage(t, b)
+	step := func(text string) { t.Log(time.Now().Format(time.TimeOnly), text) }
+	onH1 := func(script string) {
+		t.Helper()
+		if script != "" {
+			onHost(t, b, "h1", script)
+		}
+	}
+	boot := func(host string) {
+		t.Helper()
+		must(t, b.Host(host).Start())
+		must(t, b.Host(host).Ready(t.Context()))
+		for _, kind := range c.hosts.Storage {
+			must(t, kind.Connect(t.Context(), b.Host(host)))
+		}
+		if host == "h1" {
+			onH1(c.boot)
+		}
+		must(t, b.WaitCluster(t.Context()))
+		if b.kind == lab.UML {
+			must(t, b.Check(t.Context()))
+		}
+	}
+
+	onH1(c.before)
+	g := b.g1(128)
+	g.Disks = []image.Disk{c.disk}
+	must(t, b.Start(t.Context(), "h1", g))
+	if b.ownKernels() { // The default rate would use up the CPU of such a host.
+		b.askAgain(t, "/disk?writes_per_s=20", new(server.DiskState))
+	}
+	onH1(c.after)
+	step("protect")
+	tell(t, b, "h1", "protect", "g1")
+	r := b.startRecorder(t)
+	r.more(t, 10)
+
+	for _, host := range b.hosts {
+		step("reboot " + host)
+		tell(t, b, host, "drain", host)
+		protectedNow(t, b)
+		onHost(t, b, host, "sync")
+		powerOff(t, b, host)
+		boot(host)
+		tell(t, b, host, "undrain", host)
+		protectedNow(t, b)
+	}
+	step("balance")
+	tell(t, b, "h3", "balance")
+	awaitOwnImage(t, b, c.path)
+	r.more(t, 10)
+	r.check(t)
+
+	step("cut the power")
+	p := protectedNow(t, b)
+	powerOff(t, b, "h1")
+	protectedAfter(t, b, p.Generation)
+	r.more(t, 10)
+	boot("h1")
+	step("return")
+	moveTo(t, b, "h1")
+	awaitOwnImage(t, b, c.path)
+	r.more(t, 10)
+	r.check(t)
+	if v := verifyGuest(t, b, "--rate", "1000"); !v.Clean() {
+		t.Errorf("got %+v, want a clean verification", v)
+	}
+
+	step("unprotect, and boot from the image")
+	r.Stop()
+	tell(t, b, "h1", "unprotect", "g1")
+	onH1("virsh -q destroy g1 && virsh -q start g1 && " + runsFrom(c.path))
+	b.askAgain(t, "/disk", new(server.DiskState))
+	r.check(t)
+	onH1(c.check)
 }
 
 // TestRoundTripCopiesNothing moves a guest away and back, lets it boot on its own host, and unprotects it.
@@ -195,33 +253,79 @@ func TestRoundTripCopiesNothing(t *testing.T) {
 	wantBootFrom(t, r, "h1", ownQcow2)
 }
 
-// TestLongMergeWaitsForItsCommand returns a busy guest to an image on a hard disk. The daemon dies in the first pause.
+// returnToOverlay takes g1 to h2, where it completes a load, and back. It has no backup host then, so its merge begins
+// only when h2 is undrained. The function that it returns checks that the image has the writes of that load.
+func (l *loadedLab) returnToOverlay(away diskload.Load) (checkImage func(path string)) {
+	t, b := l.t, l.Bed
+	tell(t, b, "h1", "drain", "h3")
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+	moveTo(t, b, "h2")
+	written, err := l.guest.Run(t.Context(), away)
+	must(t, err)
+	tell(t, b, "h1", "drain", "h2", "--wait=false", "--allow-no-replica", "g1", "--yes")
+	runsOn(t, b, "h1")
+	onHost(t, b, "h1", "virsh domblklist g1 | grep -q own.qcow2")
+	return func(path string) { l.wantWrites(written, path) }
+}
+
+// TestReturnEndsUnderSteadyWrites has the image and its overlay on the same device. The automatic merge may be given up,
+// and the command must then finish it.
+func TestReturnEndsUnderSteadyWrites(t *testing.T) {
+	const path = slowDir + "/g1.raw"
+	onEachDevice(t, func(t *testing.T, speed volume.Speed) {
+		l, _ := busyLab(t, path, slowDir)
+		b := l.Bed
+		defer showOwnImage(t, b)
+		for _, host := range b.hosts {
+			onHost(t, b, host, "chmod 755 "+slowDir+" && "+PoolScript(filepath.Base(slowDir)))
+		}
+		checkImage := l.returnToOverlay(diskload.Load{Offset: l.span, Span: 1 << 20, Requests: 256})
+		onHost(t, b, "h1", "ls "+slowDir+"/*/vda.*")
+		limits := saidOn(t, b, "h1", ownLimits)
+		writer := l.writeOn(slowDir, speed)
+
+		tell(t, b, "h1", "undrain", "h2")
+		protectedNow(t, b)
+		if _, err := b.Run(t.Context(), "h1", runsFrom(path)); err != nil {
+			t.Logf("the automatic merge was given up; silent for %v so far", writer.Progress().Silence)
+			awaitOn(t, b, "h1", asksForMerge)
+			onHost(t, b, "h1", mergeCommand)
+		}
+		onHost(t, b, "h1", runsFrom(path))
+		tell(t, b, "h1", "unprotect", "g1")
+		wantShortPause(t, l.wantSwitched(writer, path, limits))
+		checkImage(path)
+	})
+}
+
+// TestLongMergeWaitsForItsCommand returns a busy guest to an image that no automatic merge can finish with. The daemon
+// dies in the first pause of the command.
 func TestLongMergeWaitsForItsCommand(t *testing.T) {
-	const path, merge = slowDir + "/g1.raw", "hamgr disks g1 --merge"
+	const path = slowDir + "/g1.raw"
 	l, _ := busyLab(t, path, slowDir)
 	b := l.Bed
-	tell(t, b, "h1", "protect", "g1", "--mode", "restart", "--backup", "h2")
-	moveTo(t, b, "h2")
-	device, err := b.Host("h1").Volume(slowDir)
-	must(t, err)
-	must(t, device.SetSpeed(volume.HardDisk))
-	writer := l.run(diskload.Load{Depth: 4})
+	defer showOwnImage(t, b)
 
-	began := time.Now()
-	moveTo(t, b, "h1")
-	t.Logf("protected on its overlay after %v", time.Since(began))
-	awaitOn(t, b, "h1", "hamgr status | tr -s ' \\n' ' ' | grep -q '"+merge+"'")
-	onHost(t, b, "h1", "! test -r "+path+" && virsh domblklist g1 | grep -q own.qcow2")
+	// QEMU cannot join these 512 blocks, so it needs at least 51 s for them. It is interrupted after 40 s at the latest.
+	const stride, latency = 128 << 10, 100 * time.Millisecond
+	checkImage := l.returnToOverlay(diskload.Load{Span: l.span, Stride: stride, Depth: 16, Requests: int(l.span / stride)})
 	limits := saidOn(t, b, "h1", ownLimits)
+	l.setSpeed(slowDir, volume.Speed{Latency: latency, Parallel: 1})
+	writer := l.run(diskload.Load{Offset: 4096, Stride: stride, Depth: 4})
 
-	t.Log(saidOn(t, b, "h1", merge+` >/dev/null 2>&1 &
-		daemon=$(pgrep -of '^[^ ]*hamgr serve')
-		virsh event g1 lifecycle --timeout 200 | { read -r event; kill -9 "$daemon"; echo "$event" | grep Suspended; }`))
-	awaitOn(t, b, "h1", "virsh domstate g1 | grep -q running && hamgr status g1")
-	onHost(t, b, "h1", merge)
+	tell(t, b, "h1", "undrain", "h2")
+	protectedNow(t, b)
+	awaitOn(t, b, "h1", asksForMerge)
+	onHost(t, b, "h1", "! test -r "+path+" && virsh domblklist g1 | grep -q own.qcow2")
+
+	l.setSpeed(slowDir, oneSpindle)
+	l.killDaemonInPause(mergeCommand)
+	awaitOn(t, b, "h1", "hamgr status g1")
+	onHost(t, b, "h1", mergeCommand)
 	awaitOn(t, b, "h1", runsFrom(path))
 	tell(t, b, "h1", "unprotect", "g1")
 	l.wantSwitched(writer, path, limits)
+	checkImage(path)
 }
 
 // TestMergeSurvivesCrashes interrupts merges into a slow image. The guest then starts from its overlay, and is merged.
