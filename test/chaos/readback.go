@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/hamgr/hamgr/test/testbed"
 	"github.com/hamgr/hamgr/test/volume"
 )
 
@@ -43,19 +44,24 @@ func (w *world) switchToReplica(ctx context.Context, g *guest) error {
 	}
 }
 
-// evictDisks drops the files in every host's disk_dir from the page cache, which hides writes that the device has lost.
+// evictDisks drops the guests' disks and their copies from the page cache, which hides writes that a device has lost.
+// That includes the guests' own images, because a merge writes to them.
 func (w *world) evictDisks() {
 	for _, host := range w.hosts() {
-		v, err := w.Host(host).Volume(w.site.Disks)
-		if err != nil {
-			continue
-		}
-		// Errors are expected: hamgr deletes files meanwhile, and a host may be powered off.
-		_ = filepath.WalkDir(v.Dir()+"/", func(path string, entry fs.DirEntry, err error) error {
-			if err == nil && entry.Type().IsRegular() {
-				_ = volume.Evict(path)
+		for _, dir := range []string{w.site.Disks, imageDir, testbed.PoolDir(poolName)} {
+			if v, err := w.Host(host).Volume(dir); err == nil {
+				evictFiles(v.Dir())
 			}
-			return nil
-		})
+		}
 	}
+}
+
+// evictFiles ignores errors: hamgr deletes files meanwhile, and a host may be powered off.
+func evictFiles(dir string) {
+	_ = filepath.WalkDir(dir+"/", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			_ = volume.Evict(path)
+		}
+		return nil
+	})
 }
