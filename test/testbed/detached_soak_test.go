@@ -31,7 +31,7 @@ func TestDetachedDiskSurvivesDrains(t *testing.T) {
 	for _, host := range []string{"h2", "h1", "h3", "h2"} {
 		order(t, b, "h3", "drain", host)
 		protectedNow(t, b)
-		awaitOn(t, b, host, "! ls "+replicaDisks+"/g1.*/*/sda.raw")
+		awaitOn(t, b, host, "! ls "+replicaDisks+"/g1.*/*/sda.*")
 		order(t, b, "h3", "undrain", host)
 	}
 	wantText(t, "the detached disk", saidOn(t, b, "h2", "sha256sum "+file), sum)

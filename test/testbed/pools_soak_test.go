@@ -94,7 +94,7 @@ func testDisksStayInTheirPools(t *testing.T, b *Bed) {
 	for _, host := range []string{"h1", "h2"} {
 		awaitOn(t, b, host, `[ "$(find /srv/*/g1.hamgr -type f | wc -l)" = 2 ]`)
 	}
-	onHost(t, b, "h1", "test -s /srv/ssd/a.qcow2 && test -s /srv/hdd/b.raw")
+	onHost(t, b, "h1", "test -s /srv/ssd/a.qcow2.hamgr-base && test -s /srv/hdd/b.raw.hamgr-base")
 	for _, want := range []string{"/srv/ssd/a.qcow2", "/srv/hdd/g1.hamgr/vdb."} {
 		wantText(t, "hamgr disks", tell(t, b, "h3", "disks", "g1"), want)
 	}

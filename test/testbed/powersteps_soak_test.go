@@ -29,7 +29,7 @@ const blockDefinitions = "mount --bind /etc/libvirt/qemu /etc/libvirt/qemu && mo
 var takeoverSteps = []takeoverStep{
 	{"promoted", blockDefinitions, `[ -e "$copy/replica.promoted" ]`},
 	{"resumed", blockDefinitions, `[ -e "$copy/replica.promoted" ] && virsh dumpxml g1 | grep -q "state=.active"`},
-	{"defined", "true", `grep -q "$copy/" /etc/libvirt/qemu/g1.xml`},
+	{"defined", "true", `grep -q "$copy/" /etc/libvirt/qemu/g1.xml || [ ! -e "$copy" ]`}, // A merge deletes it.
 	{"finished", "true", `[ ! -e "$copy/hello" ]`},
 }
 

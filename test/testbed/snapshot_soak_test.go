@@ -10,7 +10,7 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestSnapshotRevertIsKept reverts a guest to a snapshot of the images that it had before it moved away and back.
+// TestSnapshotRevertIsKept reverts a guest to a snapshot that it took before it moved away and back to its own image.
 func TestSnapshotRevertIsKept(t *testing.T) {
 	b := own(t, Options{Hosts: 3, Kind: lab.Stock}, 3)
 	g, r := b.g1(128), &recordClient{Bed: b}
@@ -25,13 +25,11 @@ func TestSnapshotRevertIsKept(t *testing.T) {
 	protectedNow(t, b)
 	order(t, b, "h3", "move", "g1")
 	protectedNow(t, b)
-	onHost(t, b, "h1", "hamgr solo g1 --timeout 5s -- virsh snapshot-revert g1 before")
-	advice := tell(t, b, "h3", "disks", "g1")
-	if !strings.Contains(advice, "--keep-older") || strings.Contains(advice, "--use-newest") {
-		t.Errorf("got this advice, want only --keep-older:\n%s", advice)
-	}
-	order(t, b, "h3", "disks", "g1", "--keep-older")
+	onHost(t, b, "h1", "hamgr solo g1 -- virsh snapshot-revert g1 before")
 	protectedNow(t, b)
+	if advice := tell(t, b, "h3", "disks", "g1"); strings.Contains(advice, "--keep-older") || strings.Contains(advice, "--use-newest") {
+		t.Errorf("got this advice, want no choice between images:\n%s", advice)
+	}
 	order(t, b, "h3", "verify", "g1")
 	if got := r.ask(t, "/disk/records").Records; got != 1 {
 		t.Errorf("got %d records, want the snapshot's 1", got)

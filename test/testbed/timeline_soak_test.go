@@ -171,7 +171,7 @@ func TestDivergedKeepReleased(t *testing.T) {
 	tell(t, o.Bed, o.host, "move", "g1")
 	protectedAfter(t, o.Bed, p.Generation)
 	o.expectRecords(t, o.records)
-	onHost(t, o.Bed, other, "test -s "+disk)
+	awaitOn(t, o.Bed, other, "test -s "+disk) // If it is the guest's own image, it is set aside meanwhile.
 }
 
 // TestDivergedAfterPowerOff checks both choices when the released copy no longer runs.

@@ -128,7 +128,7 @@ func TestReplicaThatCannotBeRepairedIsRebuilt(t *testing.T) {
 	onHost(t, b, p.Primary, "! grep 'verifying the replica' /var/log/lab/hamgr.log")
 	protectedAfter(t, b, p.Generation)
 
-	p = protectedNow(t, b)
+	p = moveTo(t, b, "h1") // A replica on h1 is an overlay, in which flipBit cannot find a block.
 	onHost(t, b, p.Backup, "touch "+replicaDisks+"/replaced-blocks")
 	flipBit(t, b, p.Backup, "vda.raw", 250<<20+17)
 	if v := verifyGuest(t, b); v.Mismatched != 1 || v.Repaired != 0 {
