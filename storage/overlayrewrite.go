@@ -46,8 +46,8 @@ func AddOverlays(ctx context.Context, dir string, disks []wire.Disk, pools Pools
 
 func (d *Disks) addOverlay(ctx context.Context, i int, pool string, replaces bool) (err error) {
 	path, temporary := d.Path(i), d.Path(i)+stagingSuffix
-	if exists(path) != replaces || exists(filepath.Join(d.dir, d.disks[i].Target+".raw")) {
-		return errors.New("the copy has another image of that disk than the guest had")
+	if isMissing(path) == replaces || !isMissing(filepath.Join(d.dir, d.disks[i].Target+".raw")) {
+		return errors.New("the copy may have another image of that disk than the guest had")
 	}
 	if replaces {
 		pool = poolOf(path)

@@ -2,7 +2,9 @@ package storage
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -64,17 +66,19 @@ func OwnOverlayName(target string) string { return target + ownSuffix }
 func IsOwnOverlay(path string) bool { return strings.HasSuffix(path, ownSuffix) }
 
 // ImageIn returns the path of the raw image or the own overlay of a disk in the copy in dir. It need not exist.
+// A file that cannot be examined counts as present, so that its use reports the error.
 func ImageIn(dir, target string) string {
 	raw, own := filepath.Join(dir, target+".raw"), filepath.Join(dir, OwnOverlayName(target))
-	if exists(own) && !exists(raw) {
+	if isMissing(raw) && !isMissing(own) {
 		return own
 	}
 	return raw
 }
 
-func exists(path string) bool {
+// isMissing reports whether it is known that nothing has this name.
+func isMissing(path string) bool {
 	_, err := os.Lstat(path)
-	return err == nil
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // Bases returns the images below the copy's own overlays.
