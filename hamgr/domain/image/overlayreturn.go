@@ -101,7 +101,10 @@ func (o ownOverlay) checkSpace(ctx context.Context) error {
 	if o.own.Block {
 		return nil
 	}
-	growth, _ := UsageOf(ctx, []string{o.path})
+	growth, written := UsageOf(ctx, []string{o.path})
+	if written.IsZero() {
+		return fmt.Errorf("the size of %s is not known", o.path)
+	}
 	if o.own.Format == "raw" { // It can only fill its holes.
 		used, _ := UsageOf(ctx, []string{o.base})
 		growth = min(growth, max(o.own.Size, used)-used)

@@ -206,6 +206,8 @@ func (e *ownEdit) save() (err error) {
 // RecordOwn records the own images among the disks of a session. The base of an overlay is not recorded, so it stays
 // in place unless it was set aside before. timeline is the guest's DisksSince.
 func RecordOwn(ctx context.Context, h *virt.Host, i virt.Info, disks []Disk, timeline uint64) error {
+	retries, cancel := context.WithTimeout(ctx, storagePatience) // for all disks together
+	defer cancel()
 	return editOwn(ctx, h, i.UUID, func(e *ownEdit) error {
 		var failures []error
 		before := e.Images
@@ -215,9 +217,14 @@ func RecordOwn(ctx context.Context, h *virt.Host, i virt.Info, disks []Disk, tim
 			if n < 0 || disk.Shareable != nil || h.Images.Owns(disks[n].Image.Path) {
 				continue
 			}
-			o, err := describeOwn(ctx, disk, disks[n])
-			if err != nil {
+			o, err := patiently(retries, func() (Own, error) { return describeOwn(ctx, disk, disks[n]) })
+			if err != nil { // An earlier record of that name stands, because SetAside verifies it.
 				failures = append(failures, err)
+				inPlace := func(b Own) bool { return b.Target == o.Target && b.Is(o.Path) && !b.IsAside }
+				if same := slices.IndexFunc(before, inPlace); same >= 0 {
+					e.Images = append(e.Images, before[same])
+					before = slices.Delete(before, same, same+1)
+				}
 				continue
 			}
 

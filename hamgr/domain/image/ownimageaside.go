@@ -467,7 +467,7 @@ func (e *ownEdit) reclaim(ctx context.Context, o *Own) error {
 		return err
 	}
 	for _, overlay := range above {
-		if storage.Inspect(filepath.Dir(overlay)).Role == storage.RolePrimary {
+		if storage.Inspect(filepath.Dir(overlay)).Role != storage.RoleReplica { // It is empty after an I/O error.
 			return fmt.Errorf("the guest's later writes in %s depend on it; use those with hamgr disks %s --use-newest, "+
 				"or put a copy of the image in its place", overlay, shell.Arg(e.Guest))
 		}
@@ -490,12 +490,13 @@ func (e *ownEdit) reclaim(ctx context.Context, o *Own) error {
 func OverlaysOn(ctx context.Context, h *virt.Host, uuid string, o Own) ([]string, error) {
 	now, unknown := versionOfBase(ctx, o.Aside)
 	return storageid.Once(ctx, storageid.WorkPatience, "find the overlays on "+o.Aside, func() (found []string, _ error) {
-		files, err := fs.Glob(os.DirFS(h.Images.Own), "*."+uuid+"/*/*.qcow2")
-		for _, file := range files {
-			path := filepath.Join(h.Images.Own, file)
+		files, err := findFiles(h.Images.Own, "*."+uuid, "*", "*.qcow2")
+		for _, path := range files {
 			base, record, unread := storage.BaseOf(path)
 			if !errors.Is(unread, fs.ErrNotExist) {
 				err = errors.Join(err, unread)
+			} else if info := storage.Inspect(filepath.Dir(path)); storage.IsUnmounted(info.Err) {
+				err = errors.Join(err, info.Err)
 			}
 			if o.Is(base) && (unknown != nil || o.Mixed || baseFits(record, now)) {
 				found = append(found, path)
@@ -503,6 +504,24 @@ func OverlaysOn(ctx context.Context, h *virt.Host, uuid string, o Own) ([]string
 		}
 		return found, err
 	})
+}
+
+// findFiles is filepath.Glob with a pattern for each level below dir, but reports the directories that it cannot read.
+func findFiles(dir string, patterns ...string) (paths []string, err error) {
+	if len(patterns) == 0 {
+		return []string{dir}, nil
+	}
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
+		return nil, nil
+	}
+	for _, entry := range entries {
+		if matches, _ := filepath.Match(patterns[0], entry.Name()); matches { // The patterns are valid.
+			below, unread := findFiles(filepath.Join(dir, entry.Name()), patterns[1:]...)
+			paths, err = append(paths, below...), errors.Join(err, unread)
+		}
+	}
+	return paths, err
 }
 
 // withSetAside replaces the images that are set aside with the names at which they are now. It leaves those that a

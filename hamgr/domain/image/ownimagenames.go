@@ -238,14 +238,22 @@ func (o Own) setReadOnly(ctx context.Context, path string, readOnly bool) error 
 	})
 }
 
+// queryLock is F_OFD_GETLK. Tests replace it.
+var queryLock = func(f *os.File, lock *unix.Flock_t) error { return unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, lock) }
+
 // checkUnlocked returns ErrImageInUse if a QEMU or one of its tools has an image open. On a share, that includes those
 // of other hosts.
 func checkUnlocked(ctx context.Context, path string) error {
 	locked, err := storageid.Call(ctx, path, func() (bool, error) {
 		return readImage(path, func(f *os.File) (bool, error) {
 			lock := unix.Flock_t{Type: unix.F_WRLCK}
-			err := unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &lock) // Some shares have no locks.
-			return err == nil && lock.Type != unix.F_UNLCK, nil
+			switch err := queryLock(f, &lock); {
+			case errors.Is(err, errors.ErrUnsupported): // The file system has no locks. ENOLCK is a failure of NFS.
+				return false, nil
+			case err != nil:
+				return false, &fs.PathError{Op: "query the locks of", Path: path, Err: err}
+			}
+			return lock.Type != unix.F_UNLCK, nil
 		})
 	})
 	if locked {
