@@ -30,6 +30,8 @@ const (
 	setAsideWait = 8 * time.Second
 	// baseInterval is how often the bases of an open replica are checked.
 	baseInterval = 3 * time.Second
+	// basePatience is how long a guest could not have started from a base before that is given up.
+	basePatience = 30 * time.Second
 	// surveyLimit limits one search for data in a base.
 	surveyLimit = time.Minute
 	// sectorSize is the unit of an overlay, in bytes.
@@ -90,8 +92,8 @@ func (h *Host) baseOf(
 	if err != nil {
 		return base, err
 	}
-	if cause, refused := h.refusedBases.Load(refusal{uuid, base}); refused {
-		return base, cause.(error)
+	if failure, found := h.refusedBases.Load(refusal{uuid, base}); found && failure.(baseFailure).lasting != nil {
+		return base, failure.(baseFailure).lasting
 	}
 	if disk.Size%sectorSize != 0 || len(base.File) > qcow2.MaxBackingName {
 		return base, fmt.Errorf("no overlay can have the size of disk %s and the path %s", disk.Target, base.File)
@@ -125,15 +127,24 @@ type refusal struct {
 	base storage.Base
 }
 
-// noteRefusedBases makes the next replica a raw file for each base that the error of a start names. A security policy
-// or a share may deny the guest's QEMU what it allows hamgr.
+// baseFailure describes the starts that have failed because of a base, since the last one that succeeded.
+type baseFailure struct {
+	since   time.Time
+	lasting error // nil while the cause may pass
+}
+
+// noteRefusedBases takes the result of a start. It makes the next replica a raw file for each base that such errors have
+// named for basePatience. It does not wait if a security policy or a share denies the guest's QEMU what it allows hamgr.
 func (r *replica) noteRefusedBases(err error) {
-	if err == nil || r.disks == nil {
-		return
-	}
 	for _, base := range r.disks.Bases() {
-		if strings.Contains(err.Error(), base.File) {
-			r.host.refusedBases.Store(refusal{r.hello.UUID, base}, err)
+		key := refusal{r.hello.UUID, base}
+		if err == nil {
+			r.host.refusedBases.Delete(key)
+		} else if strings.Contains(err.Error(), base.File) {
+			first, _ := r.host.refusedBases.LoadOrStore(key, baseFailure{since: time.Now()})
+			if strings.Contains(err.Error(), "Permission denied") || time.Since(first.(baseFailure).since) >= basePatience {
+				r.host.refusedBases.Store(key, baseFailure{lasting: err})
+			}
 		}
 	}
 }

@@ -72,7 +72,7 @@ type Host struct {
 	janitors       sync.Map // the *janitor of each diskstore.Guest
 	dirs           sync.Map // see dirsOf
 	failedAttempts sync.Map // the failedAttempt of each guest's last attempt, by UUID
-	refusedBases   sync.Map // the error of each refusal
+	refusedBases   sync.Map // the baseFailure of each refusal
 	reclaims       reclaims
 	snapshots      jobs.Registry[*diskread.Reader]
 	views          jobs.Registry[*diskread.Reader] // of verifications

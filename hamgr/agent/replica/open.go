@@ -36,16 +36,15 @@ func (r *replica) open() error {
 
 	ctx, cancel := context.WithTimeout(r.ctx, virt.StartTimeout+h.AllocationTime())
 	defer cancel()
+	var err error
 	if !h.Boot {
-		if err := r.prepareStandby(ctx); err != nil {
-			r.noteRefusedBases(err)
-			return err
-		}
+		err = r.prepareStandby(ctx)
 	} else if !h.Last {
-		if err := r.tryBoot(ctx); err != nil {
-			r.noteRefusedBases(err)
-			return err
-		}
+		err = r.tryBoot(ctx)
+	}
+	r.noteRefusedBases(err)
+	if err != nil {
+		return err
 	}
 	if err := r.prepareDisks(); err != nil {
 		return err
