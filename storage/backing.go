@@ -3,6 +3,8 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -53,6 +55,25 @@ func backingOf(path string) (string, error) {
 		name = filepath.Join(filepath.Dir(path), name)
 	}
 	return name, nil
+}
+
+// HasSnapshots reports whether one of a copy's files is an overlay with internal snapshots. A user can take those while
+// the guest runs from it, and they are not replicated.
+func HasSnapshots(files ...string) (found bool, err error) {
+	for _, path := range files {
+		if filepath.Ext(path) != ".qcow2" { // A guest can write any header to a raw image.
+			continue
+		}
+		f, err := os.Open(path)
+		if err == nil {
+			found, err = qcow2.HasSnapshots(f)
+			f.Close()
+		}
+		if found || err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, io.EOF) {
+			return found, err
+		}
+	}
+	return false, nil
 }
 
 // Dependent returns a user's image in dir that is backed by one of hamgr's files there, or "" if there is none.

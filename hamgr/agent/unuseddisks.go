@@ -14,11 +14,15 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // This file lists what guests have left on this host's storage, and judges whether their owner can delete it.
 
-const mayHaveWrites = "it may have writes that no other copy has"
+const (
+	mayHaveWrites = "it may have writes that no other copy has"
+	hasSnapshots  = "it is outdated, but no other copy has its snapshots"
+)
 
 // UnusedDisks lists the images and copies on this host that no guest runs from, except ordinary replicas. If guest is
 // not empty, it lists only those of guests with that name.
@@ -122,7 +126,7 @@ func (a *Agent) judgeSetAside(ctx context.Context, g diskstore.Guest, o image.Ow
 	case o.Replaced(s.OriginsOf(g.Name)):
 		return apiv1.DeletableMaybe, "disk " + o.Target + " has had another image since, which may be another disk"
 	case snapshots:
-		return apiv1.DeletableMaybe, "it is outdated, but no other copy has its snapshots"
+		return apiv1.DeletableMaybe, hasSnapshots
 	case protected && !o.Retired && o.Unfit == "":
 		return apiv1.DeletableYes, "it is outdated, but the guest can return to it while it exists"
 	}
@@ -174,12 +178,22 @@ func (a *Agent) unusedCopies(ctx context.Context, g diskstore.Guest, s core.Stat
 // judgeCopy says whether a copy in disk_dir that no guest uses can be deleted, and why.
 func judgeCopy(c diskstore.Copy, s core.State) (apiv1.Deletable, string) {
 	protected := s.Protections[c.Domain].UUID == c.UUID
+	superseded := protocol.MayDelete(c.Copy, s.DiskCopies(c.Domain, c.UUID))
+	if superseded {
+		switch found, err := storage.HasSnapshots(c.Info.Files...); {
+		case err != nil:
+			return apiv1.DeletableUnknown, err.Error()
+		case found:
+			return apiv1.DeletableMaybe, hasSnapshots
+		}
+	}
+
 	switch stays := protocol.DisksStay(c.Copy, s); {
 	case c.State == core.CopyUnknown:
 		return apiv1.DeletableUnknown, c.Problem
 	case protected && !c.Diverged && (stays == protocol.Always || c.State == core.CopyInconsistent):
 		return apiv1.DeletableNo, ""
-	case protocol.MayDelete(c.Copy, s.DiskCopies(c.Domain, c.UUID)):
+	case superseded:
 		return apiv1.DeletableYes, fmt.Sprintf("it is %s, and hamgr will delete it", c.State)
 	case c.State == core.CopyUpToDate:
 		return apiv1.DeletableMaybe, "it has the last data of a guest that no longer uses it"

@@ -76,6 +76,12 @@ func (s Store) Release(c Copy, d Deletion, dispose func() error) error {
 	case image != "":
 		return fmt.Errorf("%w as the backing file of %s", ErrInUse, image)
 	}
+	switch found, err := storage.HasSnapshots(c.Info.Files...); {
+	case err != nil:
+		return fmt.Errorf("check whether it has snapshots: %w", err)
+	case found:
+		return fmt.Errorf("%w by internal snapshots, which no other copy has", ErrInUse)
+	}
 	switch used, err := d.InUse(c.Info.Files); {
 	case err != nil:
 		return fmt.Errorf("check whether it is in use: %w", err)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // MergeOverlaysWithProgress commits the overlays of a running guest into their shared images, and switches the guest
@@ -25,9 +27,18 @@ func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid str
 	if err != nil {
 		return nil, err
 	}
+	return mergeShared(ctx, h, name, uuid, disks, advanced)
+}
+
+// mergeShared is MergeOverlaysWithProgress for a guest whose disks have been listed.
+func mergeShared(ctx context.Context, h *virt.Host, name, uuid string, disks []Disk, advanced func(),
+) (merged []string, err error) {
 	for _, d := range disks {
 		if d.Backing == nil {
 			continue
+		}
+		if err := checkNoSnapshots(ctx, d.Target, d.Image.Path); err != nil {
+			return merged, fmt.Errorf("%s still lacks the guest's changes: %w", d.Backing.Path, err)
 		}
 		if err := allowWritesInAppArmor(ctx, uuid, d.Backing.Path); err != nil {
 			return merged, fmt.Errorf("allow %s to write to %s: %w", name, d.Backing.Path, err)
@@ -43,7 +54,17 @@ func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid str
 	return merged, nil
 }
 
-// MergeIntoOwn is the same for the overlays on top of a guest's own images, which it also deletes.
+// checkNoSnapshots returns an error unless a disk's overlay is known to have no internal snapshots.
+func checkNoSnapshots(ctx context.Context, target, overlay string) error {
+	found, err := storageid.Call(ctx, overlay, func() (bool, error) { return storage.HasSnapshots(overlay) })
+	if found {
+		return fmt.Errorf("the overlay of disk %s has snapshots, which a merge would delete; "+
+			"remove them with virsh snapshot-delete once you no longer need them", target)
+	}
+	return err
+}
+
+// MergeIntoOwn is MergeOverlaysWithProgress for the overlays on top of a guest's own images, which it also deletes.
 func MergeIntoOwn(ctx context.Context, h *virt.Host, name, uuid string, advanced func()) error {
 	progress := onAdvance(advanced)
 	return Return{Guest: name, UUID: uuid, Progress: func(_ string, done, total uint64) { progress(done, total) }}.Run(ctx, h)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
-	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
 // On the host that has a guest's own image, the replica is an overlay on top of that image. A guest that comes back
@@ -74,15 +72,8 @@ func (o ownOverlay) checkAlone(ctx context.Context, h *virt.Host, uuid string) e
 
 // checkLossless returns an error if a merge would destroy another copy, or the internal snapshots in the overlay.
 func (o ownOverlay) checkLossless(ctx context.Context, h *virt.Host, uuid string) error {
-	snapshots, err := storageid.Call(ctx, o.path, func() (bool, error) {
-		return readImage(o.path, func(f *os.File) (bool, error) { return qcow2.HasSnapshots(f) })
-	})
-	if err != nil {
+	if err := checkNoSnapshots(ctx, o.target, o.path); err != nil {
 		return err
-	}
-	if snapshots {
-		return fmt.Errorf("the overlay of disk %s has snapshots, which a merge would delete; "+
-			"remove them with virsh snapshot-delete once you no longer need them", o.target)
 	}
 	return o.checkAlone(ctx, h, uuid)
 }

@@ -16,12 +16,15 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// RemoveRelocated deletes the old image of a relocated disk once a guest runs from the new one, unless it is the user's
-// or may still be in use. After the last disk it also deletes the directory. Whatever remains is listed by hamgr
-// status.
+// RemoveRelocated deletes the old image of a relocated disk once a guest runs from the new one, unless it is the user's,
+// has snapshots or may still be in use. After the last disk it also deletes the directory. Whatever remains is listed by
+// hamgr disks.
 func RemoveRelocated(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
 	dir := filepath.Dir(m.From)
 	if m.Kept || !slices.Contains(storage.Made(dir), m.From) || !runsFromNewImage(ctx, h, m) {
+		return
+	}
+	if checkNoSnapshots(ctx, m.Target, m.From) != nil {
 		return
 	}
 	if dependent, err := storage.Dependent(dir); err != nil || dependent != "" {
