@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -198,11 +199,22 @@ func basesInUse(info storage.Info) storage.Bases {
 }
 
 // watchBases fails the replica when it loses a base. It returns when the stream has ended.
+//
+// In restart mode no standby has the bases open, so their owner can remove a volume or unmount a share. The image may
+// come back, so that replica is given up, but stays intact until another one replaces it.
 func (r *replica) watchBases() {
-	for wait.Sleep(r.stream, baseInterval) == nil {
+	for present := time.Now(); wait.Sleep(r.stream, baseInterval) == nil; {
 		err := r.host.checkBases(r.stream, r.hello.UUID, r.disks.Bases())
-		if errors.Is(err, node.ErrBaseLost) && r.stream.Err() == nil {
+		absent := errors.Is(err, fs.ErrNotExist) || errors.Is(err, storageid.ErrUnmounted)
+		switch {
+		case errors.Is(err, node.ErrBaseLost) && r.stream.Err() == nil:
 			_ = r.disks.Fail(err) // It returns the failure, which flushDisks reports to the cluster.
+			return
+		case !absent || !r.hello.Boot:
+			present = time.Now()
+		case time.Since(present) >= basePatience:
+			r.giveUp(r.stream, fmt.Sprintf("the image below its replica on %s is missing: %v", r.node.Name, err))
+			r.disconnect()
 			return
 		}
 	}

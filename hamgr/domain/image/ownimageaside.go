@@ -282,8 +282,11 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 	}
 
 	switch now, err := versionOfBase(ctx, o.Aside); {
-	case errors.Is(err, fs.ErrNotExist) && o.resolve(ctx, o.Aside).State == storageid.Gone:
-		return storageid.Answer{State: storageid.Gone, Err: err}
+	case errors.Is(err, fs.ErrNotExist): // It may have been deleted, or its storage may not be mounted.
+		if answer := o.resolve(ctx, o.Aside); answer.State != storageid.Present {
+			return answer
+		}
+		return storageid.Answer{Err: err}
 	case err != nil:
 		return storageid.Answer{Err: err}
 	case !baseFits(storage.BaseRecord{BaseVersion: o.Version}, now):
