@@ -24,8 +24,9 @@ func (a *Agent) watchOverlays(ctx context.Context) {
 		return
 	}
 	w := overlayWatch{report: a.node.ReportProblem, reported: map[string]bool{}}
+	var before, s core.State
 	for wait.Sleep(ctx, overlayWatchInterval) == nil {
-		s := a.agreed()
+		before, s = s, a.agreed()
 		released := func(name, uuid string) bool { return protocol.Released(a.node.Name, name, uuid, s) }
 		guests := a.withOverlays(func(name, uuid string) bool {
 			p := s.Protections[name]
@@ -40,12 +41,19 @@ func (a *Agent) watchOverlays(ctx context.Context) {
 				return "", err
 			}
 			found := image.CheckOverlays(ctx, a.node.Libvirt, i)
-			if s.Protections[name].Phase != core.Protected { // A merge may be running, or may precede the next session.
+			if a.isMoving(name) || !staysOnOverlays(before.Protections[name], s.Protections[name]) {
 				found.Own = nil
 			}
 			return overlayProblem(name, found, i.IsOff() && released(name, uuid))
 		})
 	}
+}
+
+// staysOnOverlays reports whether no automatic merge is due for a guest, given its protection in two rounds. Such a merge
+// precedes a session, so it needs a backup host. Each guest lacks one for a moment after a move.
+func staysOnOverlays(before, now core.Protection) bool {
+	alone := now.Phase == core.Solo && before.Phase == core.Solo && before.Generation == now.Generation
+	return alone || now.Phase == core.Protected
 }
 
 // overlayProblem describes what is wrong with a guest's overlays, or returns "". After an error the answer is unknown.
@@ -59,7 +67,7 @@ func overlayProblem(name string, found image.Overlays, stranded bool) (string, e
 			"run virsh start %s here to merge them, and do not start it on another host before that",
 			name, strings.Join(found.Bases, ", "), shell.Arg(name)), nil
 	case len(found.Own) > 0:
-		return fmt.Sprintf("%s is protected, but runs from an overlay instead of its own image, %s; "+
+		return fmt.Sprintf("%s runs from an overlay instead of its own image, %s; "+
 			"to return to that image, run hamgr disks %s --merge, during which it has no replica",
 			name, strings.Join(found.Own, ", "), shell.Arg(name)), nil
 	}

@@ -79,6 +79,9 @@ func (a *Agent) setAsideImages(ctx context.Context, g diskstore.Guest, record im
 		var exists bool
 		if d.Bytes, d.Written, exists = o.Usage(ctx); exists {
 			d.Deletable, d.Reason = a.judgeSetAside(ctx, g, o, s)
+			if o.Mixed {
+				d.Reason += "; a merge into it is unfinished, so it is corrupt without its overlay"
+			}
 			list = append(list, d)
 		}
 	}
