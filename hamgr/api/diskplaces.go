@@ -78,6 +78,7 @@ func describePlace(p core.Protection, place apiv1.DiskPlace, own core.Origin) ap
 		return d
 	}
 	d.Warning, d.Effect = true, d.Effect+", so it leaves "+leaves
-	d.Advice = fmt.Sprintf("hamgr disks %s --move POOL converts it back", shell.Arg(p.Domain))
+	d.Advice = fmt.Sprintf("it normally returns to that image when it is back on %s; "+
+		"on another host, hamgr disks %s --move POOL converts it", p.Primary, shell.Arg(p.Domain))
 	return d
 }
