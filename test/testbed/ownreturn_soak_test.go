@@ -177,7 +177,11 @@ func (c ownImageCase) run(t *testing.T) {
 	}
 	onH1(c.after)
 	step("protect")
-	tell(t, b, "h1", "protect", "g1")
+	protect := []string{"protect", "g1"}
+	if b.kind == lab.UML { // A checkpoint for each record would leave these hosts no time for their heartbeats.
+		protect = append(protect, "--epoch", "500ms")
+	}
+	tell(t, b, "h1", protect...)
 	r := b.startRecorder(t)
 	r.more(t, 10)
 
