@@ -66,9 +66,7 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 		f.Warnings = append(f.Warnings, finding.Warn(finding.Snapshots, "%s", g.SnapshotWarning()))
 	}
 
-	if d.Running || i.IsOff() {
-		a.describeRisks(ctx, i, &d)
-	}
+	a.describeRisks(ctx, i, &d)
 
 	// The same findings as texts. A missing ForBoot would mean that it was not checked.
 	d.Problems, d.Warnings = f.Checkpoints.Texts(), f.Warnings.Texts()

@@ -1,7 +1,9 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -28,8 +30,8 @@ const agentStartTime = 3 * time.Minute
 // describeRisks adds the risks in any mode, except those that this host's settings accept. It needs d.Differences.
 func (a *Agent) describeRisks(ctx context.Context, i virt.Info, d *apiv1.DomainInfo) {
 	risks := slices.Concat(clockRisk(d.Differences), preflight.NetworkRisk(ctx, a.node.Libvirt, i), preflight.LockRisk(i))
-	// The storage matters only to a new protection. Requests about a protected guest must not wait for it.
-	if _, protected := a.node.Cluster.State().Protections[i.Name]; !protected {
+	// The storage matters only to a new protection, which a paused guest cannot get. Other requests must not wait for it.
+	if _, protected := a.node.Cluster.State().Protections[i.Name]; !protected && (d.Running || i.IsOff()) {
 		var ofDisks finding.List
 		d.Encrypted, ofDisks = a.diskRisks(ctx, i)
 		risks = append(risks, ofDisks...)
@@ -66,6 +68,11 @@ func (a *Agent) diskRisks(ctx context.Context, i virt.Info) (encrypted []string,
 	}
 	for _, disk := range guestxml.WritableDisks(resolved) {
 		target, path := disk.Target.Dev, image.PathOf(disk)
+		if disk.Source.Volume != nil { // It has no path: it is on the network, or its pool is undefined or inactive.
+			if protocol, err := image.NetworkProtocol(ctx, a.node.Libvirt, disk.Source); protocol == "" {
+				return encrypted, unknownStorage(cmp.Or(err, fmt.Errorf("libvirt cannot find the image of %s", target)))
+			}
+		}
 		found, err := hasEncryptedImage(ctx, disk)
 		if err != nil { // Each further disk could wait for the same storage.
 			return encrypted, unknownStorage(err)

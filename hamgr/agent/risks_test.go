@@ -29,7 +29,7 @@ func TestRisksOfAGuest(t *testing.T) {
 		domain, err := guestxml.Parse("<domain><devices>" + c.devices + "</devices></domain>")
 		check.Must(t, err)
 		b.a.node.SetAccepted([]string{c.accepted, core.RiskDiskLocks}) // This machine may have a lock manager.
-		d := apiv1.DomainInfo{Findings: &apiv1.GuestFindings{}}
+		d := apiv1.DomainInfo{Running: true, Findings: &apiv1.GuestFindings{}}
 		b.a.describeRisks(t.Context(), virt.Info{Name: "new", Domain: domain}, &d)
 		if d.CopyAccepted != (c.accepted == core.RiskBlockDevice) {
 			t.Errorf("got CopyAccepted %t for %+v", d.CopyAccepted, c)
