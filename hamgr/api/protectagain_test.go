@@ -41,6 +41,7 @@ func TestProtectAgainChangesOnlyWhatDiffers(t *testing.T) {
 		"on-loss": {core.Order{Mode: core.Buffer, OnLoss: core.OnLossRestart}, apiv1.ProtectRequest{OnLoss: core.OnLossRestart}},
 		"traffic": {core.Order{Mode: core.Buffer, Unbuffered: []string{"bfd"}}, apiv1.ProtectRequest{Unbuffered: []string{"bfd"}}},
 		"group":   {core.Order{Mode: core.Buffer, AntiAffinity: "web"}, apiv1.ProtectRequest{AntiAffinity: "web"}},
+		"consent": {core.Order{Mode: core.Buffer, Accept: []string{"clock"}}, apiv1.ProtectRequest{Accept: []string{"clock"}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, "h1", "h1", "h2", "h3")

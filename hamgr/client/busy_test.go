@@ -88,12 +88,15 @@ func TestRequestSaysWhetherItIsRepeated(t *testing.T) {
 func TestOnBusySeesOnlyBusyResponses(t *testing.T) {
 	var requests atomic.Int32
 	server, _ := fakeHost(t, func(w http.ResponseWriter, _ *http.Request) {
-		if requests.Add(1) == 1 {
+		if requests.Add(1)%2 == 1 {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_ = json.NewEncoder(w).Encode(map[string]any{"error": errBusy})
 		}
 	})
 	c, calls := NewClient(server.URL, nil), 0
+	if err := c.Do(t.Context(), http.MethodPost, "/v1/plan", nil, nil); err != nil {
+		t.Errorf("got %v without OnBusy, want success", err)
+	}
 	c.OnBusy = func(*apiv1.Error) { calls++ }
 	if err := c.Do(t.Context(), http.MethodPost, "/v1/plan", nil, nil); err != nil || calls != 1 {
 		t.Errorf("got %v and %d calls, want success after one", err, calls)

@@ -5,6 +5,8 @@
 // The file system is never attached to the caller's mount namespace. It exists only as long as a file descriptor refers
 // to it, so the kernel releases the mount, the loop device and the memory when the process exits or is killed.
 //
+// Isolate is for tests that replace directories of the system, or that need a directory to look as if it were on dm-crypt.
+//
 // The package needs root, mkfs.ext4 and Linux 5.8. A slow volume has a server process, for which one goroutine waits.
 package volume
 

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -38,6 +40,24 @@ func TestNetworkRiskNeedsAllNetworksToBeLocal(t *testing.T) {
 		got := NetworkRisk(t.Context(), h, virt.Info{Domain: domainFromXML(t, "<devices>"+nics+"</devices>")}).String()
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", nics, got, want)
+		}
+	}
+}
+
+func TestHostLocalNetworkIsNamedOnce(t *testing.T) {
+	nics := strings.Repeat("<interface type='network'><source network='default'/></interface>", 2)
+	d := domainFromXML(t, "<devices>"+nics+"</devices>")
+	if names, err := HostLocalNetworks(t.Context(), hostWithNetworks(t), virt.Info{Domain: d}); len(names) != 1 || err != nil {
+		t.Errorf("got %q (%v), want one name", names, err)
+	}
+}
+
+func TestForwardingDecidesWhetherANetworkIsLocal(t *testing.T) {
+	for forward, want := range map[*libvirtxml.NetworkForward]bool{
+		nil: true, {}: true, {Mode: "route"}: true, {Mode: "bridge"}: false, {Mode: "hostdev"}: false,
+	} {
+		if got := isHostLocal(libvirtxml.Network{Forward: forward}); got != want {
+			t.Errorf("%+v: got %t, want %t", forward, got, want)
 		}
 	}
 }

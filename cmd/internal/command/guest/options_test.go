@@ -289,8 +289,8 @@ func (willingHost) Domain(_ context.Context, name string, _ uint64) (apiv1.Domai
 		found.Risks = finding.List{finding.Block(core.RiskClock, "it loses time").Advise("install the agent")}
 	}
 	return apiv1.DomainInfo{
-		Findings: &found,
-		Name:     name, UUID: "uuid-" + name, MemoryBytes: 1 << 30, Running: true, SharedDisks: []string{"vda (NFS)"},
+		Findings: &found, Disks: name == riskyGuest,
+		Name: name, UUID: "uuid-" + name, MemoryBytes: 1 << 30, Running: true, SharedDisks: []string{"vda (NFS)"},
 	}, nil
 }
 

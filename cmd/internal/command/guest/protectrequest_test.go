@@ -109,6 +109,9 @@ func TestHintsAfterProtect(t *testing.T) {
 		"still syncing":   {func(p *apiv1.ProtectionStatus) { p.Phase = core.Syncing }, false, false},
 		"a function":      {func(p *apiv1.ProtectionStatus) { p.Function = true }, false, false},
 		"a local network": {func(p *apiv1.ProtectionStatus) { p.OwnNetworks = "default" }, true, true},
+		"an accepted local network": {func(p *apiv1.ProtectionStatus) {
+			p.OwnNetworks, p.Accept = "default", []string{core.RiskLocalNetwork}
+		}, true, false},
 	} {
 		n := newNode(t)
 		n.Answers["POST /v1/protections"] = []any{commandtest.Protection(core.Protected, 1, c.change).Protections[0].Protection}

@@ -74,3 +74,19 @@ func TestNewEncryptedDiskEndsOnlyOneSession(t *testing.T) {
 		}
 	}
 }
+
+func TestGuestWithoutDisksReportsOnlyANewSize(t *testing.T) {
+	domain, err := guestxml.Parse("<domain/>")
+	check.Must(t, err)
+	for memory, reports := range map[uint64]uint64{1 << 30: 0, 2 << 30: 1} {
+		cluster := clustertest.New(t, "h1", "h2")
+		cluster.Protect(core.Order{Domain: "g1", UUID: "u", Memory: 1 << 30}, "h1", "h2")
+		f, before := newFixture(t, core.Buffer), cluster.State().Index
+		f.guest.Cluster, f.guest.Node.Cluster = applyingManagers{fakeManagers{f.cluster}, cluster}, cluster
+		f.link.policy.Order, f.link.info.Domain, f.link.info.MemoryBytes = cluster.Guest("g1").Order, domain, memory
+		f.reportSize(nil)
+		if got := cluster.State().Index - before; got != reports {
+			t.Errorf("got %d reports of %d bytes, want %d", got, memory, reports)
+		}
+	}
+}
