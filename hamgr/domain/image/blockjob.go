@@ -106,7 +106,7 @@ func (job blockJob) scanOf(ctx context.Context, h guestHost, name string) (block
 	if !found {
 		return blockjob.Job{}, fmt.Errorf("%s has no writable disk %s", name, job.disk)
 	}
-	scan.Guest, scan.Monitor = name, h.Monitor(name)
+	scan.Guest, scan.Monitor = name, monitorOf(h, name)
 	return scan, nil
 }
 

@@ -71,7 +71,7 @@ func queryDrives(ctx context.Context, h guestHost, name string) (map[string]*dri
 		Device   string `json:"qdev"`
 		Inserted *driveInfo
 	}
-	if err := h.Monitor(name).Execute(ctx, "query-block", nil, &reply); err != nil {
+	if err := monitorOf(h, name).Execute(ctx, "query-block", nil, &reply); err != nil {
 		return nil, err
 	}
 	drives := map[string]*driveInfo{}

@@ -72,7 +72,7 @@ func MergeIntoOwn(ctx context.Context, h *virt.Host, name, uuid string, advanced
 
 // hasNoJob reports whether a disk is known to have no block job.
 func hasNoJob(ctx context.Context, h *virt.Host, name, target string) bool {
-	state, err := newLibvirtDisk(h, name, target, nil).state(ctx)
+	state, err := diskStateOf(ctx, h, name, target)
 	return err == nil && state.copyTo == ""
 }
 

@@ -192,7 +192,7 @@ func settleNotes(ctx context.Context, h *virt.Host, uuid string) error {
 // observe returns the state of the disk, which is zero if the guest is not on this host. It advances the note if the
 // pivot has happened.
 func (n *mergeNote) observe(ctx context.Context, h *virt.Host) (diskState, error) {
-	now, err := newLibvirtDisk(h, n.Guest, n.Target, nil).state(ctx)
+	now, err := diskStateOf(ctx, h, n.Guest, n.Target)
 	if err != nil || now.domain == nil || now.domain.UUID != n.UUID || virt.IsStandby(now.domain) {
 		return diskState{}, err
 	}
@@ -290,8 +290,9 @@ func (n *mergeNote) redefine(ctx context.Context, h *virt.Host, image Image, blo
 	})
 }
 
-// libvirtDefinitions is where libvirt stores definitions. It flushes each file, but not the directory.
-const libvirtDefinitions = "/etc/libvirt/qemu"
+// libvirtDefinitions is where libvirt stores definitions. It flushes each file, but not the directory. Tests
+// replace it.
+var libvirtDefinitions = "/etc/libvirt/qemu"
 
 // syncDefinitions makes the definition that libvirt has written at a pivot durable, while the guest is still paused.
 func syncDefinitions(ctx context.Context) {

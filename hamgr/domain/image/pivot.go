@@ -43,11 +43,21 @@ var ErrTooLong = errors.New("it would take too long, or the guest's writes would
 // end, even if the caller stops waiting.
 type withDevices = func(f func(blockDevices) error) error
 
-func disksOf(ctx context.Context, h guestHost, name, operation string) withDevices {
-	return func(f func(blockDevices) error) error {
-		return h.WithDomain(ctx, name, operation, func(d *libvirt.Domain) error { return f(d) })
+// Block jobs reach a guest through these functions. Tests replace them, because libvirt's test driver has neither a QEMU
+// nor block jobs.
+var (
+	monitorOf = guestHost.Monitor
+
+	disksOf = func(ctx context.Context, h guestHost, name, operation string) withDevices {
+		return func(f func(blockDevices) error) error {
+			return h.WithDomain(ctx, name, operation, func(d *libvirt.Domain) error { return f(d) })
+		}
 	}
-}
+
+	diskStateOf = func(ctx context.Context, h *virt.Host, name, target string) (diskState, error) {
+		return newLibvirtDisk(h, name, target, nil).state(ctx)
+	}
+)
 
 // jobProgress is the state of a block job at one time.
 type jobProgress struct {
