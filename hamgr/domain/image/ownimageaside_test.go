@@ -1,0 +1,405 @@
+package image
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// asideFile is leftFile after the image has been set aside.
+func asideFile(t *testing.T) leftGuest {
+	g := leftFile(t)
+	must(t, g.setAside())
+	return g
+}
+
+func (g leftGuest) changeOwn(change func(*Own)) { changeRecordedImage(g.T, g.h, g.uuid, change) }
+
+func (g leftGuest) beginMerge() error { return BeginMerge(g.Context(), g.h, g.uuid, "vda") }
+
+// defineWith replaces a text in the guest's definition.
+func (g leftGuest) defineWith(old, updated string) {
+	g.Helper()
+	text, _, err := g.h.ReadDefinition(g.Context(), "mover")
+	must(g.T, err)
+	must(g.T, g.h.Define(g.Context(), strings.Replace(text, old, updated, 1)))
+}
+
+// defineNeighbour defines another guest with these devices.
+func defineNeighbour(t *testing.T, h *virt.Host, devices string) (d *libvirt.Domain) {
+	t.Helper()
+	must(t, h.WithConnection(t.Context(), "define", func(c *libvirt.Connect) (err error) {
+		d, err = c.DomainDefineXML(`<domain type='test'><name>neighbour</name><memory>1024</memory>
+			<os><type>hvm</type></os><devices>` + devices + `</devices></domain>`)
+		return err
+	}))
+	t.Cleanup(func() { must(t, errors.Join(d.Undefine(), d.Free())) })
+	return d
+}
+
+func TestWhenAGuestHasLeftItsImage(t *testing.T) {
+	local := Own{Target: "vda", Path: "/vms/5/vda.raw", ID: storageid.ID{Mount: "/proc"}}
+	shared, device, network := local, local, local
+	shared.Shared, device.Block, network.Path = true, true, cephA
+	for name, c := range map[string]struct {
+		o          Own
+		now        string
+		here, want bool
+	}{
+		"a local file, and any image elsewhere": {local, fileDisk("vda", local.Path), false, true},
+		"a local file, and any image here":      {local, fileDisk("vda", "/other"), true, false},
+		"a local file, and a copy here":         {local, fileDisk("vda", onReplica), true, true},
+		"a device, and any image":               {device, fileDisk("vda", "/other"), false, false},
+		"a network disk, and any image":         {network, fileDisk("vda", "/other"), false, false},
+		"a share, and a copy":                   {shared, fileDisk("vda", onReplica), false, true},
+		"a share, and another disk on a copy":   {shared, fileDisk("vdb", onReplica), false, false},
+		"a share, and an overlay":               {shared, fileDisk("vda", "/disks/g/7/vda.qcow2"), false, false},
+		"a share, and a namesake of a copy":     {shared, fileDisk("vda", "/vms/web/vda.raw"), false, false},
+		"a share that looks like a copy":        {shared, fileDisk("vda", shared.Path), false, false},
+	} {
+		d := Departure{Now: domainFromXML(t, "<devices>"+c.now+"</devices>"), Here: c.here}
+		if got := d.hasLeft(c.o); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+// hamgr cannot tell whether other hosts mount the same file system of FUSE.
+func TestAnotherHostMayUseAnImageThatHasAServer(t *testing.T) {
+	check.NeedRoot(t)
+	dir := realTempDir(t)
+	server, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	must(t, err)
+	err = unix.Mount("none", dir, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", server))
+	must(t, errors.Join(err, unix.Close(server))) // Nothing waits for a server that has ended.
+	defer func() { must(t, unix.Unmount(dir, unix.MNT_DETACH)) }()
+
+	d := Departure{Now: domainFromXML(t, "<devices>"+fileDisk("vda", "/other")+"</devices>")}
+	if d.hasLeft(Own{Target: "vda", Path: dir + "/web", ID: storageid.ID{Mount: dir}}) {
+		t.Error("the guest counts as having left the image")
+	}
+}
+
+func TestNetworkImageIsOnlyRecordedAsSetAside(t *testing.T) {
+	g := leftFile(t)
+	g.defineWith(g.path, "rbd-image")
+	g.changeOwn(func(o *Own) { *o = Own{Target: "vda", Path: "rbd-image", Size: 5, Unfit: "it is far away"} })
+	must(t, g.setAside())
+	g.tidy(true)
+	o := g.own()
+	answer := o.Check(t.Context())
+	wantError(t, answer.Err, "cannot be examined: it is far away")
+	if size, _, exists := o.Usage(t.Context()); !o.IsAside || o.Location() != o.Path || size != 5 || !exists {
+		t.Errorf("got %+v with %d bytes, want an image of 5 bytes that is set aside under its name", o, size)
+	}
+
+	must(t, g.reclaim())
+	if o := g.own(); o.IsAside {
+		t.Errorf("got %+v, want an image in use", o)
+	}
+	must(t, g.setAside())
+	g.tidy(false)
+	g.wantNoRecord()
+}
+
+func TestImageThatIsGoneIsRetiredInsteadOfSetAside(t *testing.T) {
+	g := leftFile(t)
+	must(t, errors.Join(os.Remove(g.path), g.setAside()))
+	if got := recordedImages(t, g.h, g.uuid); len(got) != 1 || !got[0].Retired {
+		t.Errorf("got %+v, want a retired image", got)
+	}
+	g.tidy(true)
+	g.wantNoRecord()
+}
+
+func TestImageStaysInPlaceWhileItsUsersAreUnknown(t *testing.T) {
+	g := leftFile(t)
+	wantError(t, SetAside(t.Context(), withoutLibvirt(t, g.h), g.uuid, g.runsFrom(onReplica)), virt.ErrClosed.Error())
+	g.wantFiles("web.img")
+}
+
+func TestVersionOfAFileBeforeItsRenameIsRecorded(t *testing.T) {
+	g := leftFile(t)
+	want, err := storage.VersionsOf([]string{g.path})
+	must(t, errors.Join(err, g.setAside()))
+	if got := g.own().Left; got != want[0] {
+		t.Errorf("got %+v, want %+v", got, want[0])
+	}
+}
+
+func TestMergeEndsOnlyOnceItsQEMUCannotWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(leftGuest, *Departure)
+		err    string
+	}{
+		"the guest is here":       {change: func(_ leftGuest, d *Departure) { d.Here = true }},
+		"the guest has come back": {change: func(_ leftGuest, d *Departure) { d.Holds = func() bool { return false } }},
+		"the QEMU still runs": {func(g leftGuest, _ *Departure) {
+			f, err := os.Open(g.own().Aside)
+			must(g.T, err)
+			g.Cleanup(func() { f.Close() })
+			must(g.T, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}))
+		}, ErrImageInUse.Error()},
+		"the image has been replaced": {func(g leftGuest, _ *Departure) {
+			must(g.T, os.Rename(writeImage(g.T, g.path+".new"), g.own().Aside))
+		}, "has been replaced"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			must(t, g.beginMerge())
+			d := g.runsFrom(onReplica)
+			c.change(g, &d)
+			wantError(t, SetAside(t.Context(), g.h, g.uuid, d), c.err)
+			if o := g.own(); !o.Merging {
+				t.Errorf("got %+v, want the merge to go on", o)
+			}
+		})
+	}
+}
+
+// Its replica's standby has the image open.
+func TestLockOnAnImageWithoutAMergeIsNoError(t *testing.T) {
+	g := asideFile(t)
+	before := g.own()
+	f, err := os.Open(before.Aside)
+	must(t, err)
+	defer f.Close()
+	must(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}))
+	must(t, errors.Join(g.setAside(), EndMerge(t.Context(), g.h, g.uuid, "vda")))
+	if got := g.own().Stamp; got != before.Stamp {
+		t.Errorf("got the stamp %s, want %s", got, before.Stamp)
+	}
+}
+
+func TestSetAsideImageSurvivesACopyOfItsStorage(t *testing.T) {
+	copyStorage := func(g leftGuest) {
+		o := g.own()
+		must(g.T, os.Rename(writeImage(g.T, g.path+".new"), o.Aside))
+		must(g.T, os.Chtimes(o.Aside, time.Time{}, time.Unix(0, o.Version.Modified)))
+	}
+	t.Run("a merge", func(t *testing.T) {
+		g := asideFile(t)
+		copyStorage(g)
+		must(t, g.beginMerge())
+		g.wantCheck(storageid.Present)
+	})
+	t.Run("a start", func(t *testing.T) {
+		g := asideFile(t)
+		copyStorage(g)
+		must(t, g.reclaim())
+		g.wantData(g.path, "data")
+	})
+}
+
+func TestImageOnUnmountedStorageIsNotGone(t *testing.T) {
+	unmount := func(o *Own) { o.ID.Mount = filepath.Dir(o.Path) + "/unmounted" }
+	g := asideFile(t)
+	g.changeOwn(unmount)
+	must(t, os.Remove(g.own().Aside))
+	g.wantCheck(storageid.Unreachable)
+	g.tidy(false)
+	g.wantFiles("web.img")
+	wantError(t, g.giveBack(), "not mounted")
+}
+
+func TestGivingBackAnImageThatIsInPlaceChangesNothing(t *testing.T) {
+	g := leftFile(t)
+	if path, err := GiveBack(t.Context(), g.h, g.uuid, "vda"); path != g.path || err != nil {
+		t.Errorf("got %s and %v, want %s", path, err, g.path)
+	}
+	g.wantFiles("web.img")
+}
+
+func TestPoolLearnsOfAnImageThatHasItsNameAgain(t *testing.T) {
+	for name, c := range map[string]struct{ before, do func(leftGuest) }{
+		"it is renamed":       {func(leftGuest) {}, func(g leftGuest) { must(g.T, g.giveBack()) }},
+		"its link is removed": {func(g leftGuest) { must(g.T, g.giveBack()) }, func(g leftGuest) { g.tidy(true) }},
+		"it is replaced":      {leftGuest.runFromNewFile, func(g leftGuest) { must(g.T, g.retire("vda", g.path)) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			c.before(g)
+			startPool(t, g.h, `<pool type='dir'><name>vms</name><target><path>`+filepath.Dir(g.path)+`</path></target></pool>`)
+			if got := countRefreshes(t, "vms", func() { c.do(g) }); got != 1 {
+				t.Errorf("got %d refreshes, want 1", got)
+			}
+		})
+	}
+}
+
+func TestStartLeavesASetAsideImageAlone(t *testing.T) {
+	for name, change := range map[string]func(leftGuest){
+		"the guest runs":                    func(g leftGuest) { must(g.T, g.domain.Create()) },
+		"it has another image":              func(g leftGuest) { g.defineWith(g.path, "/other") },
+		"it is defined with the other name": func(g leftGuest) { g.defineWith(g.path, g.own().Aside) },
+		"the image is gone":                 func(g leftGuest) { must(g.T, os.Remove(g.own().Aside)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			change(g)
+			must(t, g.reclaim())
+			if entry, err := lookAt(t.Context(), g.path); entry.target != placeholderFor(g.uuid) || !g.own().IsAside || err != nil {
+				t.Errorf("got %+v and %v at the owner's name, want the dangling link", entry, err)
+			}
+		})
+	}
+}
+
+func TestStartWithoutImagesNeedsNoRecord(t *testing.T) {
+	g := asideFile(t)
+	wantError(t, Reclaim(t.Context(), withoutLibvirt(t, g.h), "mover"), virt.ErrClosed.Error())
+	must(t, Reclaim(t.Context(), g.h, "undefined"))
+
+	makeUnreadable(t, string(ownFile(g.h, g.uuid)))
+	g.defineWith("</disk>", "<readonly/></disk>")
+	must(t, g.reclaim())
+}
+
+func TestStartFromAnImageWhoseLinkWasDeleted(t *testing.T) {
+	g := asideFile(t)
+	must(t, errors.Join(os.Remove(g.path), g.reclaim()))
+	g.wantData(g.path, "data")
+	if o := g.own(); o.IsAside || o.Stamp != "" {
+		t.Errorf("got %+v, want an image in use", o)
+	}
+}
+
+func TestRetiredImageFromWhichAGuestStartsIsItsImageAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		retired bool
+		other   Own
+		want    bool
+	}{
+		"the disk has no other image":  {true, Own{Target: "vdb"}, false},
+		"its other image is retired":   {true, Own{Target: "vda", Retired: true}, false},
+		"the disk has a present image": {true, Own{Target: "vda"}, true},
+		"it was not retired":           {false, Own{Target: "vdb"}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			o := g.own()
+			o.Retired = c.retired
+			must(t, errors.Join(ownFile(g.h, g.uuid).Store(OwnRecord{Images: []Own{o, c.other}}), g.reclaim()))
+			g.wantData(g.path, "data")
+			if got := recordedImages(t, g.h, g.uuid)[0].Retired; got != c.want {
+				t.Errorf("got retired = %t, want %t", got, c.want)
+			}
+		})
+	}
+}
+
+func TestOnlyTheGuestsLaterWritesPreventAStartFromItsImage(t *testing.T) {
+	g := asideFile(t)
+	dir := filepath.Dir(g.overlay())
+	makeUnreadable(t, dir+"/vdb.qcow2")
+	wantError(t, g.reclaim(), "is a directory")
+	g.wantAside()
+
+	must(t, os.RemoveAll(dir+"/vdb.qcow2"))
+	newFile(t, dir+"/replica")
+	must(t, g.reclaim())
+	g.wantData(g.path, "data")
+}
+
+func TestWhichOverlaysLieOnAnImage(t *testing.T) {
+	g := asideFile(t)
+	current := g.overlay()
+	earlier, unrelated := filepath.Dir(current)+"/vdb.qcow2", filepath.Dir(current)+"/vdc.qcow2"
+	o := g.own()
+	writeQcow2(t, earlier, o.Aside)
+	writeQcow2(t, unrelated, "/other")
+	must(t, os.Symlink("/missing/pool", filepath.Dir(current)+"/vdd.qcow2"))
+	record := storage.BaseRecord{BaseVersion: o.Version}
+	record.Size++
+	must(t, storage.RecordBase(earlier, record))
+
+	wantOverlays := func(when string, o Own, want ...string) {
+		t.Helper()
+		if got, err := OverlaysOn(t.Context(), g.h, g.uuid, o); !slices.Equal(got, want) || err != nil {
+			t.Errorf("%s: got %q and %v, want %q", when, got, err, want)
+		}
+	}
+	wantOverlays("unchanged", o, current)
+	mixed := o
+	mixed.Mixed = true
+	wantOverlays("partly merged", mixed, current, earlier)
+	must(t, os.Remove(o.Aside))
+	wantOverlays("of unknown version", o, current, earlier)
+}
+
+func TestStoppedGuestListsItsSetAsideImage(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(leftGuest)
+		want   string
+	}{
+		"it is set aside":     {func(leftGuest) {}, "web.img.hamgr-base"},
+		"it is retired":       {func(g leftGuest) { g.changeOwn(func(o *Own) { o.Retired = true }) }, "web.img"},
+		"it has its name":     {func(g leftGuest) { must(g.T, g.giveBack()) }, "web.img"},
+		"the guest runs":      {func(g leftGuest) { must(g.T, g.domain.Create()) }, "web.img"},
+		"it has another disk": {func(g leftGuest) { g.defineWith(g.path, "/other") }, "other"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			c.change(g)
+			got, err := OfGuest(t.Context(), g.h, "mover")
+			if err != nil || got.UUID != g.uuid || len(got.Paths) != 1 || filepath.Base(got.Paths[0]) != c.want {
+				t.Errorf("got %+v and %v, want %s", got, err, c.want)
+			}
+		})
+	}
+	if _, err := OfGuest(t.Context(), moveHost(t), "undefined"); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("got %v, want %v", err, virt.ErrNoDomain)
+	}
+}
+
+func TestWhichSetAsideImagesMayHaveBackingFiles(t *testing.T) {
+	h := recordHost(t,
+		Own{Path: "/a", Aside: "/a.hamgr-base", Format: "qcow2"}, Own{Path: "/b", Aside: "/b.hamgr-base", Format: "raw"},
+		Own{Path: "/c", Format: "qcow2"}, Own{Path: cephA, Aside: cephA, Format: "qcow2"})
+	for uuid, want := range map[string][]string{"u": {"/a.hamgr-base"}, "": nil} {
+		if got, err := asideNames(h, uuid); !slices.Equal(got, want) || err != nil {
+			t.Errorf("got %q and %v, want %q", got, err, want)
+		}
+	}
+}
+
+func TestUsageOfSetAsideImages(t *testing.T) {
+	dir := t.TempDir()
+	older, newer := writeImage(t, dir+"/older"), writeImage(t, dir+"/newer")
+	must(t, errors.Join(os.Chtimes(older, baseTime, baseTime.Add(-time.Hour)), os.Chtimes(newer, baseTime, baseTime)))
+	var st unix.Stat_t
+	must(t, unix.Stat(newer, &st))
+	one := uint64(st.Blocks) * statBlockSize
+	if bytes, written := UsageOf(t.Context(), []string{newer, dir + "/missing", older}); bytes != 2*one || !written.Equal(baseTime) {
+		t.Errorf("got %d bytes and %v, want %d and %v", bytes, written, 2*one, baseTime)
+	}
+
+	for name, c := range map[string]struct {
+		o      Own
+		bytes  uint64
+		exists bool
+	}{
+		"a file":                  {Own{Aside: newer}, one, true},
+		"a device":                {Own{Aside: newer, Block: true}, 7, true},
+		"a deleted image":         {Own{Aside: dir + "/missing", Block: true}, 0, false},
+		"one that cannot be seen": {Own{Aside: newer + "/below"}, 0, true},
+	} {
+		c.o.Path, c.o.Size = "/web", 7
+		if bytes, _, exists := c.o.Usage(t.Context()); bytes != c.bytes || exists != c.exists {
+			t.Errorf("%s: got %d bytes and %t, want %d and %t", name, bytes, exists, c.bytes, c.exists)
+		}
+	}
+}
