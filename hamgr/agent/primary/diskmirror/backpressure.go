@@ -19,6 +19,9 @@ const (
 	maxQueued     = 16 << 20
 	// drainTarget is how long the link should need for a full queue. Every commit waits for that long.
 	drainTarget = 250 * time.Millisecond
+	// windowKept is how long a large window outlasts its last measurement. The link may have become slower or shared
+	// since, and a guest fills the window at once.
+	windowKept = 2 * time.Second
 	// maxBlocked is how long a write may wait. It exceeds pacing.MaxDelay, because writes continue without the
 	// managers.
 	maxBlocked = 4 * time.Second
@@ -34,14 +37,16 @@ func (w window) part() int { return int(w) / 8 }
 
 // adjust records that sending some of the queued bytes has taken a certain time. A queue that is mostly empty says
 // nothing about the link, because the socket's buffer absorbs it.
-func (w *window) adjust(queued, sent int, took time.Duration) {
+func (w *window) adjust(queued, sent int, took time.Duration) (measured bool) {
 	switch {
 	case queued < int(*w)/2 || sent == 0:
+		return false
 	case took.Seconds()*float64(*w)/float64(sent) > drainTarget.Seconds():
 		*w = max(*w/2, minQueued)
 	default:
 		*w = min(*w+window(sent/4), maxQueued)
 	}
+	return true
 }
 
 const (

@@ -93,7 +93,7 @@ func (m *Mirror) AwaitCredit(limit time.Duration) {
 	until, writing := q.tail.closed.Add(min(longest, maxRepayment)), q.waiting > 0 || q.overdrew
 	q.overdrew = false
 	q.mu.Unlock()
-	if longest == 0 || !writing {
+	if !writing {
 		return
 	}
 

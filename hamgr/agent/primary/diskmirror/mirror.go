@@ -112,6 +112,13 @@ func (m *Mirror) PendingWrites() uint64 { return m.queue.open().count }
 // PendingBytes returns the size of those writes.
 func (m *Mirror) PendingBytes() int { return m.queue.open().data }
 
+// Unsent returns the size of the writes that are still waiting for the link.
+func (m *Mirror) Unsent() int {
+	m.queue.mu.Lock()
+	defer m.queue.mu.Unlock()
+	return m.queue.queued
+}
+
 // Written signals that the open epoch has received a write.
 func (m *Mirror) Written() <-chan struct{} { return m.queue.wrote }
 

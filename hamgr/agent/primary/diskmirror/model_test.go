@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -28,6 +29,7 @@ import (
 // site is some guests whose replicas share a link and a device.
 type site struct {
 	link      float64 // bytes per second
+	lateLink  float64 // replaces link from changeAt on, unless it is 0
 	roundTrip time.Duration
 	device    device
 	guests    []load
@@ -55,6 +57,7 @@ type load struct {
 	sequential bool
 	syncs      bool // its first copy lasts for the whole run
 	moves      bool // QEMU pauses it for a live migration at moveAt
+	rests      bool // it writes nothing in the second half of the time before changeAt
 	deaf       bool // its backup host stops reading and granting at changeAt
 }
 
@@ -189,10 +192,14 @@ func (d *replicaDisk) apply(writes []wire.DiskWrite) {
 
 // transmit returns when the link has carried so many bytes. The connections take turns of a few milliseconds.
 func (s *simulation) transmit(ctx context.Context, bytes int) (err error) {
-	for turn := int(s.link / 250); bytes > 0 && err == nil; bytes -= turn {
+	link := s.link
+	if s.now() >= changeAt {
+		link = cmp.Or(s.lateLink, link)
+	}
+	for turn := int(link / 250); bytes > 0 && err == nil; bytes -= turn {
 		var until time.Duration
 		s.locked(func() {
-			s.linkFree = max(s.linkFree, s.now()) + seconds(float64(min(bytes, turn))/s.link)
+			s.linkFree = max(s.linkFree, s.now()) + seconds(float64(min(bytes, turn))/link)
 			until = s.linkFree
 		})
 		err = wait.Sleep(ctx, until-s.now())
@@ -307,6 +314,9 @@ func (g *modelGuest) issue() (inFlight int) {
 	g.s.locked(func() {
 		due := int(time.Since(g.issued).Seconds() * g.rate)
 		g.issued = g.issued.Add(seconds(float64(due) / g.rate))
+		if now := g.s.now(); g.rests && now >= changeAt/2 && now < changeAt {
+			due = 0
+		}
 		for ; due > 0 && g.paused == 0 && len(g.inFlight) < g.depth; due-- {
 			g.inFlight = append(g.inFlight, time.Now())
 		}
@@ -359,6 +369,7 @@ func (g *modelGuest) copy() {
 // commit ends the epochs, as package replication does.
 func (g *modelGuest) commit() {
 	m, q := g.mirror, g.mirror.queue
+	var allowance pacing.Allowance
 	for epoch := uint64(1); g.ctx.Err() == nil; epoch++ {
 		began := time.Now()
 		running, end := wait.WithEvents(g.ctx, m.CommitDue())
@@ -371,7 +382,7 @@ func (g *modelGuest) commit() {
 			m.LiftLimit()
 			resume = g.pause()
 		}
-		limit := time.AfterFunc(pacing.MaxDelay, func() { q.abort(pacing.ErrTooSlow) })
+		limit := time.AfterFunc(time.Until(allowance.Begin(time.Now())), func() { q.abort(pacing.ErrTooSlow) })
 		_, _ = q.endEpoch() // An error ends the session.
 		if resume(); g.mode != core.ModeRestart {
 			m.RestoreLimit()
@@ -387,6 +398,7 @@ func (g *modelGuest) commit() {
 		_ = wait.Sleep(g.ctx, g.s.roundTrip)
 		q.committed(epoch)
 		limit.Stop()
+		allowance.End(time.Now(), false)
 		g.s.longest(&g.longestReply, began)
 	}
 }
@@ -555,7 +567,7 @@ func drawSite(random *rand.Rand) site {
 			depth: pick(random, 1, 4, 16, 256), size: pick(random, 4096, 4096, 64<<10, 1<<20),
 			sequential: random.IntN(3) == 0, syncs: random.IntN(5) == 0,
 		}
-		if l.mode == core.Buffer { // The link must carry the writes in flight within a checkpoint.
+		if l.mode == core.Buffer { // See TestDataPathWithManyWritesInFlight.
 			l.depth = max(min(l.depth, int(c.link/4)/l.size), 1)
 		}
 		l.moves = l.mode == core.ModeRestart && !l.syncs && l.size == 4096 && random.IntN(2) == 0
@@ -582,6 +594,39 @@ func TestDataPathCompletesAFullQueueAfterAWriteCacheHasFilled(t *testing.T) {
 	}
 	if o := c.run(t).outcomes[0]; o.lost != nil || o.longestQueued > 20*time.Second {
 		t.Errorf("got a write that took %v, and the error %v", o.longestQueued, o.lost)
+	}
+}
+
+// A reply that just misses a checkpoint waits for two commits, and each of them includes all writes in flight. If the link
+// cannot carry those in time, the limit on the guest's delay takes precedence over its replica.
+func TestDataPathWithManyWritesInFlight(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode  core.Mode
+		depth int
+		want  error
+	}{
+		"a second of the link":         {core.Buffer, 6, nil},
+		"over two seconds of the link": {core.Buffer, 16, pacing.ErrTooSlow},
+		"any number in restart mode":   {core.ModeRestart, 256, nil},
+	} {
+		s := site{
+			link: 6.25e6, roundTrip: 10 * time.Millisecond, device: device{iops: 100_000, rate: 2e9},
+			guests: []load{{mode: c.mode, rate: 1000, depth: c.depth, size: 1 << 20, sequential: true}},
+		}
+		if o := s.run(t).outcomes[0]; !errors.Is(o.lost, c.want) || o.lostAt > pacing.MaxDelay+time.Second {
+			t.Errorf("%s: got the error %v after %v, want %v", name, o.lost, o.lostAt, c.want)
+		}
+	}
+}
+
+// The guest's queue has grown on a free link, which is slow or shared when it next writes.
+func TestDataPathAfterTheLinkHasBecomeSlow(t *testing.T) {
+	s := site{
+		link: 125e6, lateLink: 6.25e6, roundTrip: 10 * time.Millisecond, device: device{iops: 100_000, rate: 2e9},
+		guests: []load{{mode: core.Buffer, rate: 10_000, depth: 6, size: 1 << 20, sequential: true, rests: true}},
+	}
+	if o := s.run(t).outcomes[0]; o.lost != nil || o.writes < 5 {
+		t.Errorf("got %.1f writes a second, and the error %v after %v", o.writes, o.lost, o.lostAt)
 	}
 }
 

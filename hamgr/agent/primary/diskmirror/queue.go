@@ -38,6 +38,7 @@ type queue struct {
 	watch   *writeWatch   // the range that is being verified, or nil
 	tail    tail
 
+	measured  time.Time // when the link last confirmed or changed the window
 	overdrew  bool      // the latest checkpoint has let a write pass without credit
 	copying   int       // the part of queued that belongs to a copy
 	isCopy    []bool    // for each write in queued, the oldest first
@@ -132,6 +133,10 @@ func (q *queue) add(disk int, bulk bool, next func() wire.DiskWrite) error {
 	return q.await(func() bool {
 		if q.failed != nil || d.continues(q.account(disk)) {
 			return false
+		}
+
+		if q.queued == 0 && time.Since(q.measured) > windowKept {
+			q.window = min(q.window, initialQueued)
 		}
 
 		w, open := next(), &q.batches[len(q.batches)-1]

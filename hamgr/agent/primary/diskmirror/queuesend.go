@@ -42,7 +42,9 @@ func (q *queue) sendNext(send func(ctx context.Context, epoch uint64, w []wire.D
 		}
 	}
 	q.isCopy = q.isCopy[len(writes):]
-	q.window.adjust(before, before-q.queued, time.Since(began))
+	if q.window.adjust(before, before-q.queued, time.Since(began)) {
+		q.measured = time.Now()
+	}
 	if epoch == 1 { // The tail holds the writes of later epochs.
 		recycle(writes)
 	}
