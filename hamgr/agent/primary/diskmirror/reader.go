@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// largeRange is the length from which a dirty range is searched for holes.
+	// largeRange is the length from which a dirty range is searched for holes, and the most that usedWithin lists.
 	largeRange = 16 << 20
 	// maxHole is the most that the backup host has to discard in one step, in bytes.
 	maxHole = 1 << 30
@@ -42,7 +42,7 @@ func (r *reader) nextData(offset uint64) (start, end uint64, err error) {
 }
 
 // used yields the ranges that may contain data, extended to whole blocks. A second call does not ask QEMU about the first
-// maxFound of them again, which takes two round trips for each.
+// maxFound of them again.
 func (r *reader) used(yield func(offset, length uint64) error) error {
 	at := uint64(0)
 	for _, known := range r.found {
@@ -50,6 +50,12 @@ func (r *reader) used(yield func(offset, length uint64) error) error {
 			return err
 		}
 		at = known.offset + known.length
+	}
+	found := func(offset, length uint64) error {
+		if len(r.found) < maxFound {
+			r.found = append(r.found, diskRange{r.disk, offset, length})
+		}
+		return yield(offset, length)
 	}
 	for at < r.size {
 		start, end, err := r.nextData(at)
@@ -61,14 +67,34 @@ func (r *reader) used(yield func(offset, length uint64) error) error {
 			continue
 		}
 		at = min(blockStart(end+wire.SumBlock-1), r.size)
-		if len(r.found) < maxFound {
-			r.found = append(r.found, diskRange{r.disk, blockStart(start), at - blockStart(start)})
-		}
-		if err := yield(blockStart(start), at-blockStart(start)); err != nil {
+		if err := found(blockStart(start), at-blockStart(start)); err != nil {
 			return err
 		}
+
+		// A search takes two round trips for each range, so one request lists the ranges that follow closely.
+		length := min(r.size-at, largeRange)
+		if err := r.usedWithin(at, length, found); err != nil {
+			return err
+		}
+		at += length
 	}
 	return nil
+}
+
+// usedWithin is used for a short part of the disk, which starts at a block.
+func (r *reader) usedWithin(offset, length uint64, yield func(offset, length uint64) error) error {
+	blocks, err := r.Blocks(offset, length, wire.SumBlock)
+	for first := 0; err == nil && first < len(blocks); first++ {
+		end := first
+		for end < len(blocks) && blocks[end].HasData {
+			end++
+		}
+		if from := uint64(first) * wire.SumBlock; end > first {
+			err = yield(offset+from, min(uint64(end)*wire.SumBlock, length)-from)
+		}
+		first = end
+	}
+	return err
 }
 
 // send starts sending a range to the backup host. Mirror.reads completes that.

@@ -3,6 +3,7 @@ package diskmirror
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -100,5 +101,69 @@ func TestUsedRangesAreSearchedOnlyOnce(t *testing.T) {
 	}
 	if searches > 0 {
 		t.Errorf("got %d searches for known ranges, want none", searches)
+	}
+}
+
+func TestFragmentsAreListedTogether(t *testing.T) {
+	const size = 3*largeRange + block/2
+	content := blocks{size - block/2: 1}
+	for at := uint64(0); at < size; at += 5 * block {
+		content[at], content[at+block], content[at+2*block] = 1, 1, 1
+	}
+	maps.DeleteFunc(content, func(at uint64, _ byte) bool { return at >= size })
+	r, e := newThinReader(t, size, content)
+	searches, listed := 0, blocks{}
+	e.searched = func() error { searches++; return nil }
+	check.Must(t, r.used(func(offset, length uint64) error {
+		if length == 0 || offset+length > size {
+			t.Errorf("got %d bytes at %d", length, offset)
+		}
+		for at := offset; at < offset+length; at += block {
+			listed[at]++
+		}
+		return nil
+	}))
+	if !maps.Equal(listed, content) || searches > 4 || len(r.found) > len(content)/2 {
+		t.Errorf("got %d blocks in %d ranges from %d searches, want each of %d once", len(listed), len(r.found), searches, len(content))
+	}
+}
+
+// unlistedExport cannot list its blocks.
+type unlistedExport struct{ export }
+
+func (unlistedExport) Blocks(_, _, _ uint64) ([]nbd.Block, error) { return nil, syscall.EIO }
+
+func TestListOfUsedRangesEndsAtTheFirstFailure(t *testing.T) {
+	content := blocks{0: 1, 2 * block: 2, 4 * block: 3}
+	r, e := newThinReader(t, 8*block, content)
+	r.export = unlistedExport{e}
+	if err := r.used(func(_, _ uint64) error { return nil }); !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v, want the error of the list", err)
+	}
+
+	for _, failing := range []uint64{0, 2 * block} {
+		r, _ := newThinReader(t, 8*block, content)
+		for range 2 { // The second call yields what the first one has found.
+			var last uint64
+			err := r.used(func(offset, _ uint64) error {
+				if last = offset; offset == failing {
+					return syscall.EPIPE
+				}
+				return nil
+			})
+			if !errors.Is(err, syscall.EPIPE) || last != failing {
+				t.Errorf("got %v after the range at %d, want the failure at %d", err, last, failing)
+			}
+		}
+	}
+}
+
+func TestReaderRemembersALimitedNumberOfRanges(t *testing.T) {
+	r, _ := newThinReader(t, 8*block, blocks{0: 1, 3 * block: 2})
+	r.found = make([]diskRange, maxFound-1)
+	var total uint64
+	check.Must(t, r.used(func(_, length uint64) error { total += length; return nil }))
+	if len(r.found) != maxFound || total != 2*block {
+		t.Errorf("got %d remembered ranges and %d bytes, want %d and two blocks", len(r.found), total, maxFound)
 	}
 }
