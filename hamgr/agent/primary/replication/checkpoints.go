@@ -187,6 +187,8 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	defer c.waits.begin()()
 
 	unblock := c.disks.BlockHandshakes()
+	c.disks.LiftLimit() // No wait may follow before the pause, because the guest now writes at full speed.
+	defer c.disks.RestoreLimit()
 	c.checkpoint.Reset(e.Number)
 	c.sender.Begin(c.checkpoint)
 	c.stopped, c.staysPaused, c.stalled = time.Now(), false, 0
@@ -196,6 +198,7 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 		c.flushed = time.Now()
 		c.noteStall()
 		c.flow.diskBytes = c.disks.PendingBytes()
+		c.unsent.Store(int64(c.disks.Unsent()))
 		err := stopped()
 		c.checkpoint.DiskWrites = e.DiskWrites
 		c.faults.Stopped(e.DiskWrites > 0)

@@ -11,7 +11,7 @@
 //	Run        lets the guest run until the epoch ends; the calls from here to Committed repeat
 //	Stopping   holds back incoming packets and keys
 //	Capture    pauses the guest, calls Stopped to close the epoch of the disks, reads the changes and resumes it
-//	Resumed    lets a full disk queue slow the guest down again
+//	Resumed    notes when the pause has ended
 //	Commit     waits until the backup host has acknowledged the epoch
 //	Release    lets the epoch's outgoing packets leave the host
 //	Committed  frees what the epoch needed, and reports problems to the cluster

@@ -213,6 +213,13 @@ func (f *flowControl) safeBurst() time.Duration {
 
 // longestRun returns for how long an epoch may be extended, if the guest keeps changing its memory as it has.
 func (f *flowControl) longestRun() time.Duration {
+	if f.exceeded { // Each further excess would need a loan from the backup host.
+		return min(f.longest, f.longestForLink())
+	}
+	return f.longestForLink()
+}
+
+func (f *flowControl) longestForLink() time.Duration {
 	perSecond := max(f.transferTime(int(slices.Max(f.changed[:]))), time.Millisecond)
 	if perSecond < maxBacklog*3/4 {
 		return maxBacklog * time.Second / perSecond
@@ -232,7 +239,7 @@ func (f *flowControl) followMeter() {
 	if rate := f.meter.takeRate(); rate > 0 {
 		f.peak, f.full = rate, true
 	}
-	if rate := f.meter.deliveryRate(); f.full && rate > 2*f.peak {
+	if rate := f.meter.deliveryRate(); rate > 2*f.peak {
 		f.peak = max(f.peak, min(rate, f.fastest))
 	}
 }

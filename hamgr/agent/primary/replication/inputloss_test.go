@@ -81,3 +81,22 @@ func TestQuietGuestIsDegradedOnlyIfItsLossesAddUp(t *testing.T) {
 		}
 	}
 }
+
+func TestLossesThatAreFewOrRareAreNoProblem(t *testing.T) {
+	type counters struct {
+		after      time.Duration
+		sent, lost uint64
+	}
+	for name, steps := range map[string][]counters{
+		"many of very many":  {{time.Second, 100 * 100 * minLost, 2 * minLost}},
+		"a few now and then": {{time.Second, 1, 1}, {maxWindow, minLost - 1, minLost - 1}, {time.Second, minLost + 1, minLost + 1}},
+	} {
+		l, now := inputLoss{}, time.Unix(1, 0)
+		for _, s := range steps {
+			now = now.Add(s.after)
+			if l.observe(now, s.sent, s.lost); l.problem != "" {
+				t.Errorf("%s: got the problem %q", name, l.problem)
+			}
+		}
+	}
+}

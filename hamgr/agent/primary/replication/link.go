@@ -34,6 +34,8 @@ const (
 	helloTimeout = virt.StartTimeout + 10*time.Second
 	// exitDelay is how long the process of a QEMU that has closed its stream may still exist.
 	exitDelay = 100 * time.Millisecond
+	// longDrain is the time from which the disk writes in flight are a cause of a late commit.
+	longDrain = 500 * time.Millisecond
 )
 
 // link is a session's connection to the backup host, together with the context and the goroutines that end with it.
@@ -58,6 +60,7 @@ type link struct {
 	accepted wire.Accepted
 
 	changed atomic.Pointer[libvirtxml.Domain] // the guest's latest live definition; nil if only info is known
+	unsent  atomic.Int64                      // the bytes of disk writes that the latest checkpoint had to send
 
 	hasTurn   bool // the session holds one of the host's slots for initial syncs
 	ownership protocol.Ownership
@@ -126,8 +129,13 @@ func (l *link) tooSlow(stall string) error {
 	if stall != "" {
 		return fmt.Errorf("%w: it had to wait %v because %s", pacing.ErrTooSlow, pacing.MaxDelay, stall)
 	}
+	advice := adviceFor(sockets.TCPInfo(l.conn))
+	if unsent := l.unsent.Load(); float64(unsent) > l.meter.lastRate()*longDrain.Seconds() {
+		advice += fmt.Sprintf("; a checkpoint had to send %.1f MiB of disk writes, which restart mode avoids",
+			float64(unsent)/(1<<20))
+	}
 	return fmt.Errorf("%w: no reply came within %v from backup host %s; %s",
-		pacing.ErrTooSlow, pacing.MaxDelay, l.policy.Backup, adviceFor(sockets.TCPInfo(l.conn)))
+		pacing.ErrTooSlow, pacing.MaxDelay, l.policy.Backup, advice)
 }
 
 func (l *link) backupHost() hosts.Host {

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"fmt"
+	"math"
 	"net"
 	"sync"
 	"time"
@@ -47,10 +48,15 @@ func (m *linkMeter) wake() { wait.Notify(m.wakeUp) }
 
 // run samples a connection until ctx ends.
 func (m *linkMeter) run(ctx context.Context, conn net.Conn) {
+	m.sample(ctx, func() unix.TCPInfo { return sockets.TCPInfo(conn) }, func(bytes int) { limitUnsent(conn, bytes) })
+}
+
+// sample is run for any source of counters. limit receives the most unsent bytes that the socket should take.
+func (m *linkMeter) sample(ctx context.Context, read func() unix.TCPInfo, limit func(bytes int)) {
 	for active, acked := time.Now(), uint64(0); wait.Tick(ctx, meterInterval) == nil; {
-		now, info := time.Now(), sockets.TCPInfo(conn)
+		now, info := time.Now(), read()
 		if rate := m.observe(now, info); rate > 0 {
-			limitUnsent(conn, max(int(rate*unsentTime.Seconds()), 4*linkBacklog))
+			limit(max(int(rate*unsentTime.Seconds()), 4*linkBacklog))
 		}
 		if info.Bytes_acked-acked+uint64(info.Notsent_bytes) >= linkBacklog {
 			active = now
@@ -106,6 +112,16 @@ func (m *linkMeter) takeRate() float64 {
 		return 0
 	}
 	m.fresh = false
+	return m.bytes / m.recent.Seconds()
+}
+
+// lastRate returns the link's rate in bytes per second, which is infinite until it has been measured.
+func (m *linkMeter) lastRate() float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.recent < minFull {
+		return math.Inf(1)
+	}
 	return m.bytes / m.recent.Seconds()
 }
 

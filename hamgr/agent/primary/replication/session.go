@@ -74,7 +74,6 @@ func (s *Session) Stopping(e *protocol.Epoch) {
 	if e.Number == 1 {
 		s.link.setClass(qos.Default)
 	}
-	s.disks.LiftLimit()
 	s.limit.enforce() // This step can wait for the link; see inputExpiry.
 	defer s.limit.cancel()
 	e.InputQueued = s.input.pause(captureTimeout, s.silent)
@@ -107,10 +106,7 @@ func (s *Session) Stopped(e *protocol.Epoch) (err error) {
 }
 
 // Resumed is called after Capture, whether that has succeeded or not.
-func (s *Session) Resumed(*protocol.Epoch) {
-	s.disks.RestoreLimit()
-	s.priority.captured = time.Now()
-}
+func (s *Session) Resumed(*protocol.Epoch) { s.priority.captured = time.Now() }
 
 // Commit waits until the backup host has the epoch. The delay limit is not enforced during Capture, because a QEMU that
 // hangs there needs its replica for a failover.
