@@ -54,15 +54,20 @@ func (w *lossWatch) follow(conn net.Conn) {
 
 func (w *lossWatch) sample(conn net.Conn) {
 	info := sockets.TCPInfo(conn)
+	w.choose(conn, info, bbrRoundTrip(conn))
+	if w.busy.Store(false); info.Notsent_bytes > 0 {
+		w.follow(conn)
+	}
+}
+
+// choose changes the congestion control if a sample calls for that. estimate is the result of bbrRoundTrip.
+func (w *lossWatch) choose(conn net.Conn, info unix.TCPInfo, estimate time.Duration) {
 	switch {
 	case w.usual == "" && w.isLossy(info):
 		w.usual, w.intervals = replaceControl(conn, lossTolerantControl), 0
-	case w.usual != "" && info.Notsent_bytes > 0 && time.Since(w.returned) > returnInterval && starves(info, bbrRoundTrip(conn)):
+	case w.usual != "" && info.Notsent_bytes > 0 && time.Since(w.returned) > returnInterval && starves(info, estimate):
 		replaceControl(conn, w.usual)
 		w.usual, w.returned, w.lost = "", time.Now(), lostPackets(info)
-	}
-	if w.busy.Store(false); info.Notsent_bytes > 0 {
-		w.follow(conn)
 	}
 }
 

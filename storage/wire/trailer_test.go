@@ -2,8 +2,11 @@ package wire
 
 import (
 	"bytes"
+	"io"
 	"net"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -22,18 +25,18 @@ func (c *trailerCounter) Write(b []byte) (int, error) {
 }
 
 func TestEmptyFrameFollowsAwaitedFramesOnALossyLink(t *testing.T) {
-	defer func(f func(net.Conn) bool) { hasLostPackets = f }(hasLostPackets)
 	for name, c := range map[string]struct {
 		hello        Hello
-		lossy        bool
+		info         unix.TCPInfo
 		sent, answer int
 	}{
 		"a clean link":    {},
-		"a lossy link":    {lossy: true, sent: 2, answer: 3},
-		"a seed":          {hello: Hello{Seed: true}, lossy: true},
-		"the last writes": {hello: Hello{Last: true}, lossy: true},
+		"a lossy link":    {info: lossyLink, sent: 2, answer: 3},
+		"incoming losses": {info: unix.TCPInfo{Rcv_ooopack: 1}, sent: 2, answer: 3},
+		"a seed":          {hello: Hello{Seed: true}, info: lossyLink},
+		"the last writes": {hello: Hello{Last: true}, info: lossyLink},
 	} {
-		hasLostPackets = func(net.Conn) bool { return c.lossy }
+		fakeCounters(t, c.info)
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		check.Must(t, err)
 		defer listener.Close()
@@ -77,4 +80,61 @@ func commitEpochs(r *Receiver, epochs uint64) error {
 		}
 	}
 	return err
+}
+
+var lossyLink = unix.TCPInfo{Total_retrans: 1}
+
+// fakeCounters gives all connections the same counters until the test ends.
+func fakeCounters(t *testing.T, info unix.TCPInfo) {
+	before := tcpInfo
+	t.Cleanup(func() { tcpInfo = before })
+	tcpInfo = func(net.Conn) unix.TCPInfo { return info }
+}
+
+// scriptedWrites discards what is written, and fails the write with a certain number.
+type scriptedWrites struct {
+	net.Conn
+	writes, failing int
+}
+
+func (c *scriptedWrites) Write(b []byte) (int, error) {
+	if c.writes++; c.writes == c.failing {
+		return 0, io.ErrClosedPipe
+	}
+	return len(b), nil
+}
+
+func TestLossyConnectionIsNotAskedAgain(t *testing.T) {
+	fakeCounters(t, unix.TCPInfo{})
+	conn := &scriptedWrites{}
+	if check.Must(t, (&trailer{wanted: true, lossy: true}).send(conn)); conn.writes != 1 {
+		t.Errorf("got %d empty frames, want 1", conn.writes)
+	}
+}
+
+func TestWhichWritesAnEmptyFrameFollows(t *testing.T) {
+	fakeCounters(t, lossyLink)
+	wanted := trailer{wanted: true}
+	for name, c := range map[string]struct {
+		awaited         bool
+		failing, writes int
+		broken          bool
+	}{
+		"nobody waits":          {false, 0, 1, false},
+		"the frame fails":       {true, 1, 1, true},
+		"the empty frame fails": {true, 2, 2, true},
+	} {
+		conn := &scriptedWrites{failing: c.failing}
+		w := &writer{conn: conn, trailer: wanted}
+		if err := w.send([][]byte{appendFrame(nil, TypeForget, nil)}, c.awaited); (err != nil) != (c.failing == 1) || conn.writes != c.writes || (w.err != nil) != c.broken {
+			t.Errorf("%s: got %d writes and the error %v, and %v for the next call", name, conn.writes, err, w.err)
+		}
+	}
+
+	for kind, failing := range map[Type]int{TypeRefuse: 0, TypeCommit: 1} {
+		conn := &scriptedWrites{failing: failing}
+		if err := (&Receiver{conn: conn, trailer: wanted}).send(kind, nil); (err != nil) != (failing > 0) || conn.writes != 1 {
+			t.Errorf("frame type %d: got %d writes and the error %v, want no empty frame", kind, conn.writes, err)
+		}
+	}
 }

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"errors"
+	"io"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ type fakeLink struct {
 	roundTrip, stall    time.Duration // the process stands still for stall in its next sleep
 	closed, noManagers  bool
 	requests, consulted int
+	ended               error // the result of Sleep
 }
 
 func (l *fakeLink) Now() time.Time     { return l.now }
@@ -25,7 +27,7 @@ func (l *fakeLink) Disconnected() bool { return l.closed }
 
 func (l *fakeLink) Sleep(d time.Duration) error {
 	l.now, l.stall = l.now.Add(d+l.stall), 0
-	return nil
+	return l.ended
 }
 
 func (l *fakeLink) ConfirmOwner() bool {
@@ -99,5 +101,88 @@ func TestPauseBeforeALateReleaseUsesUpItsDeadline(t *testing.T) {
 	}
 	if _, err := l.CheckpointDeadline(l, testPatience, true); !errors.Is(err, ErrUnconfirmed) {
 		t.Errorf("got %v, want %v", err, ErrUnconfirmed)
+	}
+}
+
+// acknowledgedAgo returns a nearby backup host whose last acknowledgement has a certain age.
+func acknowledgedAgo(age time.Duration) *fakeLink {
+	l := &fakeLink{now: time.Unix(1e9, 0), roundTrip: time.Millisecond}
+	l.Acknowledged(l.now.Add(-age), l.now)
+	return l
+}
+
+func TestWhenTheBackupHostIsAskedAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		age              time.Duration
+		distant, expired bool
+		want             int
+	}{
+		"a recent answer":           {},
+		"an expired deadline":       {expired: true, want: 1},
+		"a late answer":             {age: ConfirmedFor, want: 1},
+		"a late one from afar":      {age: ConfirmedFor, distant: true},
+		"a very late one from afar": {age: lease.Length(testPatience), distant: true, want: 1},
+	} {
+		l := acknowledgedAgo(c.age)
+		l.distant = c.distant
+		if until, err := l.RestartDeadline(l, testPatience, c.expired, l.ask); err != nil || !until.After(l.now) || l.requests != c.want {
+			t.Errorf("%s: got %d requests, %v to release and the error %v, want %d", name, l.requests, until.Sub(l.now), err, c.want)
+		}
+	}
+
+	l := acknowledgedAgo(0)
+	if _, err := l.RestartDeadline(l, testPatience, true, func() error { return io.EOF }); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v, want the error of the request", err)
+	}
+}
+
+func TestBackupHostIsDistantUntilItAnswersInTime(t *testing.T) {
+	l := acknowledgedAgo(0)
+	l.distant = true
+	for _, step := range []struct {
+		roundTrip time.Duration
+		want      bool
+	}{{ConfirmedFor, true}, {time.Millisecond, false}, {ConfirmedFor, false}} {
+		l.roundTrip = step.roundTrip
+		if check.Must(t, l.ask()); l.distant != step.want {
+			t.Errorf("got distant = %t after a round trip of %v", l.distant, step.roundTrip)
+		}
+	}
+}
+
+func TestOnlyARecentCheckpointIsReleasedWithoutAWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		age            time.Duration
+		expired        bool
+		wait, deadline time.Duration
+	}{
+		"recent":  {deadline: ConfirmedFor},
+		"expired": {expired: true, wait: CloseDelay, deadline: 2 * CloseDelay},
+		"late":    {age: ConfirmedFor, wait: CloseDelay, deadline: 2 * CloseDelay},
+	} {
+		l := acknowledgedAgo(c.age)
+		began := l.now
+		until, err := l.CheckpointDeadline(l, testPatience, c.expired)
+		if err != nil || l.now.Sub(began) != c.wait || until.Sub(began) != c.deadline || l.consulted > 0 {
+			t.Errorf("%s: got a wait of %v, a deadline after %v and the error %v", name, l.now.Sub(began), until.Sub(began), err)
+		}
+	}
+}
+
+func TestConfirmationLastsForThePatienceOfTheManagers(t *testing.T) {
+	l := acknowledgedAgo(time.Hour)
+	for i, step := range []struct {
+		after time.Duration
+		want  int
+	}{{0, 1}, {testPatience / 2, 1}, {testPatience / 2, 2}} {
+		l.now = l.now.Add(step.after)
+		if until, err := l.CheckpointDeadline(l, testPatience, false); err != nil || !until.After(l.now) || l.consulted != step.want {
+			t.Errorf("step %d: got %d confirmations and the error %v, want %d", i, l.consulted, err, step.want)
+		}
+	}
+
+	l.ended = io.EOF
+	if _, err := l.CheckpointDeadline(l, testPatience, false); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v, want the end of the session", err)
 	}
 }

@@ -310,7 +310,9 @@ func TestSlowFlushOfAFastDeviceDoesNotThrottle(t *testing.T) {
 }
 
 // A RAID controller takes writes at the speed of its cache until that is full. The device then needs long for the
-// window that it had, but only the heavy writer waits, and the backlog becomes short again.
+// window that it had, but only the heavy writer waits, and the backlog becomes short again. Until its flush is
+// overdue, the guest cannot be told from one on a fast device, so two seconds of its writes take 30 s there.
+// docs/reference/outage-limits.md has this example.
 func TestBacklogShrinksAfterAWriteCacheHasFilled(t *testing.T) {
 	heavy, light := &guest{rate: 15_000, size: 4096}, &guest{rate: 100, size: 4096}
 	s := newSite(disk{speed: Load{50_000, 2e9}, latency: 5 * time.Millisecond}, heavy, light)

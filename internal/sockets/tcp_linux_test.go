@@ -1,0 +1,37 @@
+package sockets
+
+import (
+	"net"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestOnlyAnOpenTCPConnectionHasCounters(t *testing.T) {
+	dial := func(network, address string) net.Conn {
+		conn, err := net.Dial(network, address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { conn.Close() })
+		return conn
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	address := listener.Addr().String()
+
+	if got := TCPInfo(dial("tcp", address)); got.State != unix.BPF_TCP_ESTABLISHED {
+		t.Errorf("got the state %d, want an established connection", got.State)
+	}
+	closed := dial("tcp", address)
+	closed.Close()
+	pipe, _ := net.Pipe()
+	for name, conn := range map[string]net.Conn{"closed": closed, "UDP": dial("udp", address), "a pipe": pipe} {
+		if got := TCPInfo(conn); got != (unix.TCPInfo{}) {
+			t.Errorf("%s: got %+v, want zeroes", name, got)
+		}
+	}
+}
