@@ -4,6 +4,7 @@ package testbed
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,13 +15,15 @@ import (
 )
 
 // TestPoorLinkCostsNoReplica changes the link under three guests. On each link, g1 fills 40 MiB of its memory, and a guest
-// in each mode writes to its disk as fast as it can.
+// in each mode writes to its disk as fast as it can. In the end, the one in buffer mode keeps more writes in flight than its
+// checkpoints can carry.
 func TestPoorLinkCostsNoReplica(t *testing.T) {
 	const span = 16 << 20
 	links := []lab.Link{
 		{Mbit: 1000, RoundTrip: 10 * time.Millisecond, LossPercent: 0.1},
 		{Mbit: 1000, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
 		{Mbit: 100, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
+		{Mbit: 50, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
 		{Mbit: 1000, RoundTrip: 60 * time.Millisecond},
 		{Mbit: 1000, RoundTrip: 120 * time.Millisecond},
 	}
@@ -61,7 +64,7 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 		protectOnH2(name, core.Mode(name))
 	}
 
-	stream := diskload.Load{Span: span, Size: 1 << 20, Sequential: true, Depth: 4, Duration: 3 * time.Second}
+	stream := diskload.Load{Span: span, Size: 1 << 20, Sequential: true, Depth: 16, Duration: 3 * time.Second}
 	for _, link := range links {
 		must(t, b.Host("h1").Shape(link))
 		t.Logf("%+v", link)
@@ -73,15 +76,20 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 		t.Logf("g1 has filled its memory in %v", time.Since(began).Round(time.Millisecond))
 		wantSameReplica("g1", "filling the memory")
 
+		stream := stream
 		for _, name := range writers {
 			for _, load := range []namedLoad{
-				{"a stream", stream}, {"round trips", diskload.Load{Span: span, Flush: true, RoundTrip: true, Duration: time.Second}},
+				{fmt.Sprintf("a stream at depth %d", stream.Depth), stream},
+				{"round trips", diskload.Load{Span: span, Flush: true, RoundTrip: true, Duration: time.Second}},
 			} {
 				what := fmt.Sprintf("%s in %s mode", load.name, name)
 				r, err := guests[name].Run(t.Context(), load.Load)
 				must(t, err)
 				t.Logf("%s: %.1f a second, silent for %v", what, r.PerSecond(), r.Silence.Round(time.Millisecond))
 				wantSameReplica(name, what)
+				if load.Sequential { // The manual promises buffer mode half a second of the link, which restart mode has measured.
+					stream.Depth = min(max(int(r.PerSecond()/2), 1), stream.Depth)
+				}
 			}
 		}
 	}
@@ -95,8 +103,21 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 	})
 	_, err := run.Stop()
 	must(t, err)
-	t.Log(order(t, b, "h3", "events"))
 	for name := range generations {
 		wantSameReplica(name, "another guest's load")
+	}
+
+	must(t, b.Host("h1").Shape(lab.Link{Mbit: 50, RoundTrip: 10 * time.Millisecond, LossPercent: 1}))
+	stream.Duration = 4 * time.Second
+	for stream.Depth = 4; stream.Depth <= 16 && status(writers[1]).Generation == generations[writers[1]]; stream.Depth *= 2 {
+		r, err := guests[writers[1]].Run(t.Context(), stream)
+		must(t, err)
+		if t.Logf("depth %d in buffer mode: silent for %v", stream.Depth, r.Silence.Round(time.Millisecond)); r.Silence > 5*time.Second {
+			t.Error("the guest was silent beyond the five-second limit")
+		}
+	}
+	events := order(t, b, "h3", "events")
+	if t.Log(events); !strings.Contains(events, "restart mode avoids") {
+		t.Error("no event names the writes in flight")
 	}
 }
