@@ -54,7 +54,7 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 		rows = append(rows, apiv1.CheckResult{Name: apiv1.ModeRow, OK: true, Detail: "checked for " + string(q.Mode) + " mode"})
 	}
 	rows = append(rows, a.rows(ctx, refusal)...)
-	if protected && a.p.Mode == p.Mode {
+	if a.p.Mode == p.Mode {
 		rows = append(rows, s.nextReplicaRows(ctx, st, p)...)
 	}
 	// The prediction is for buffer mode, the only one that holds packets.

@@ -132,7 +132,7 @@ func (q *inquiry) busyTesting() error {
 
 // onlyBusy returns err if the request should be repeated, and nil otherwise.
 func onlyBusy(err error) error {
-	if err != nil && apiv1.DetailOf(err) == apiv1.DetailBusy {
+	if apiv1.DetailOf(err) == apiv1.DetailBusy {
 		return err
 	}
 	return nil

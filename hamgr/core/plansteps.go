@@ -43,10 +43,10 @@ func applyToEach(guests []string, change func(guest string) bool) (changed bool)
 // startOutOfTurn applies the leader's decision for a guest, unless the guest would have to wait for its turn.
 func (m *Planner) startOutOfTurn(guest string) bool {
 	v := &m.leader.placement.view
-	if tested := v.Tested; tested != nil { // A test start matters only in the guest's turn, which may choose another host.
-		v.Tested = func(Protection, string) bool { return true }
-		defer func() { v.Tested = tested }()
-	}
+	tested := v.Tested // A test start matters only in the guest's turn, which may choose another host.
+	v.Tested = func(Protection, string) bool { return true }
+	defer func() { v.Tested = tested }()
+
 	p := m.guest(guest)
 	c := m.decide(p)
 	takesTurn := slices.Contains([]Kind{Move, MoveTo, GoSolo}, c.Kind) || c.Kind == Seed && c.Planned

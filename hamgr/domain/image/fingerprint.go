@@ -86,8 +86,14 @@ func sumAt(f io.ReaderAt, offset int64) (sum uint32, used bool, err error) {
 	return crc32.ChecksumIEEE(block[:]), !wire.IsZero(block[:]), nil
 }
 
+// sparseReader is the part of os.File that finds and reads the data of an image.
+type sparseReader interface {
+	io.ReaderAt
+	io.Seeker
+}
+
 // sampleSums returns the Sums of a fingerprint. It spreads its reads as sampleNonZero does.
-func sampleSums(f *os.File) (map[int64]uint32, error) {
+func sampleSums[F sparseReader](f F) (map[int64]uint32, error) {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return nil, err
@@ -103,7 +109,7 @@ func sampleSums(f *os.File) (map[int64]uint32, error) {
 			offset = int64(fingerprintBlock * math.Pow(float64(size)/fingerprintBlock, fraction))
 		}
 		if n >= maxSamples/2 { // The image is mostly empty. Seeking comes last, because it makes ZFS flush the file.
-			if data, err := f.Seek(offset, unix.SEEK_DATA); err == nil && data > offset {
+			if data, _ := f.Seek(offset, unix.SEEK_DATA); data > offset { // It is 0 if no data follows.
 				offset = data + n/2%fingerprintBlocks*8*fingerprintBlock
 			}
 		}
@@ -168,7 +174,7 @@ func (c comparison) followData(path string) (next fingerprint, lost bool) {
 	ctx, running := context.Background(), c.run.ID != ""
 	last := c.record.Fingerprints[path]
 	info, err := statImage(ctx, path)
-	if errors.Is(err, fs.ErrNotExist) && last.Taken != 0 {
+	if errors.Is(err, fs.ErrNotExist) {
 		last.Missed = last.Missed || storageid.Resolve(ctx, last.Of).State == storageid.Gone
 	} else if err == nil && last.Content.matches(info) {
 		last.Missed = false
