@@ -92,6 +92,7 @@ func TestWhichReplicaIsExpendable(t *testing.T) {
 		long.Epoch = 5 * time.Second
 		h.known.Protections = map[string]core.Protection{"long epochs": long}
 		add("syncing", 1, 0)
+		add("larger and syncing", 2, 0)
 		add("primary is silent", 9, 1600*time.Millisecond)
 		add("disconnected", 9, time.Millisecond).state = waiting
 		add("failing over", 9, time.Millisecond).order = new(core.Protection)
@@ -100,10 +101,15 @@ func TestWhichReplicaIsExpendable(t *testing.T) {
 
 		var got []string
 		for r := h.expendable(); r != nil && len(got) < len(h.slots); r = h.expendable() {
+			for range 50 { // The order of the slots is random.
+				if other := h.expendable(); other != r {
+					t.Fatalf("got %q and then %q, want the same replica", r.hello.Domain, other.hello.Domain)
+				}
+			}
 			got = append(got, r.hello.Domain)
 			r.shared.Load().Free()
 		}
-		if want := []string{"syncing", "long epochs", "large and quiet", "small"}; !slices.Equal(got, want) {
+		if want := []string{"larger and syncing", "syncing", "long epochs", "large and quiet", "small"}; !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -63,12 +64,16 @@ func TestBlocksThatCannotBeSavedAreNotDestroyed(t *testing.T) {
 				check.Must(t, os.WriteFile(libvirt.Images.Own, nil, 0o600))
 			}
 
-			n := &node.Node{Config: node.Config{Log: slog.New(slog.DiscardHandler)}, Cluster: cluster, Libvirt: libvirt}
+			var log strings.Builder
+			n := &node.Node{Config: node.Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, Cluster: cluster, Libvirt: libvirt}
 			if verifyWithoutSaving(t, n, cluster.Guest(guest)) {
 				t.Error("the replica was marked as damaged, although it may have the only right version of the blocks")
 			}
 			if p := cluster.Guest(guest); (p.Phase == core.Solo) != recordable || p.Mismatch == "" {
 				t.Errorf("got the phase %s and the mismatch %q, want an alarm, and solo = %t", p.Phase, p.Mismatch, recordable)
+			}
+			if strings.Contains(log.String(), "could not replace the replica") == recordable {
+				t.Errorf("got the log %q, want a warning only after a failure", &log)
 			}
 			check.Must(t, libvirt.Destroy(t.Context(), guest)) // It has no QEMU to examine.
 			disks, err := image.CheckNewest(t.Context(), libvirt, guest, image.LastRun{}, "h1", false)
