@@ -318,11 +318,15 @@ func TestLongMergeWaitsForItsCommand(t *testing.T) {
 	writer := l.run(diskload.Load{Offset: 4096, Stride: stride, Depth: 4})
 
 	tell(t, b, "h1", "undrain", "h2")
+	until(t, b, func() error {
+		_, err := b.Run(t.Context(), "h1", "grep -q 'stays on its overlays.*take too long' /var/log/lab/hamgr.log")
+		return err
+	})
+	l.setSpeed(slowDir, oneSpindle) // The sync reads from the image too.
 	protectedNow(t, b)
 	awaitOn(t, b, "h1", asksForMerge)
 	onHost(t, b, "h1", "! test -r "+path+" && virsh domblklist g1 | grep -q own.qcow2")
 
-	l.setSpeed(slowDir, oneSpindle)
 	l.killDaemonInPause(mergeCommand)
 	awaitOn(t, b, "h1", "hamgr status g1")
 	onHost(t, b, "h1", mergeCommand)
