@@ -95,9 +95,9 @@ release-check: test-deps ## run the soak jobs that a release must pass, or conti
 	@$(GO) build -o $(OUT)/bin/soak ./test/soak
 	@env -u MAKEFLAGS -u ONLY -u ARGS $(OUT)/bin/soak -release -only '$(value ONLY)' -since '$(SINCE)' $(ARGS)
 
-mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit ONLY=paths FOR=30m RUN=tests MATCH=regexp SEED=n COUNT=30)
+mutate: deps ## break changed lines, and list what the tests miss (SINCE=commit ONLY=paths FOR=30m RUN=tests SLOW=tests MATCH=regexp SEED=n COUNT=30)
 	@$(GO) build -o $(OUT)/bin/mutate ./test/mutate
-	@$(OUT)/bin/mutate -for $(FOR) $(if $(SINCE),-since $(SINCE)) $(if $(SEED),-seed $(SEED)) $(if $(COUNT),-count $(COUNT)) -run '$(value RUN)' -match '$(value MATCH)' $(ONLY)
+	@$(OUT)/bin/mutate -for $(FOR) $(if $(SINCE),-since $(SINCE)) $(if $(SEED),-seed $(SEED)) $(if $(COUNT),-count $(COUNT)) -run '$(value RUN)' -slow '$(value SLOW)' -match '$(value MATCH)' $(ONLY)
 
 test-install: lab-deps ## test installation, upgrade and removal with Ansible; results go to out/install (FROM=commit to upgrade from)
 	@$(INSTALL) ansible

@@ -23,6 +23,7 @@ type options struct {
 	paths []string
 	match regexp.Regexp
 	tests string
+	slow  string
 	seed  uint64
 	count int
 }
@@ -33,6 +34,7 @@ func main() {
 	flag.StringVar(&o.since, "since", release.Newest, "mutate the lines that have changed since this commit")
 	flag.TextVar(&o.match, "match", regexp.MustCompile(""), "try only the mutations whose description matches")
 	flag.StringVar(&o.tests, "run", "", "run only the tests that match")
+	flag.StringVar(&o.slow, "slow", "", "run the tests that match only for mutations that the others miss")
 	flag.Uint64Var(&o.seed, "seed", 1, "determines the order of the mutations")
 	flag.IntVar(&o.count, "count", 0, "stop after this many mutations that compile; 0 tries all")
 	flag.Parse()

@@ -28,10 +28,14 @@ func run(ctx context.Context, o *options, out io.Writer) error {
 		return err
 	}
 
-	t := tester{dir: dir, tests: o.tests, limits: map[string]time.Duration{}}
+	quick := tester{dir: dir, tests: o.tests, skip: o.slow, limits: map[string]time.Duration{}}
+	thorough := tester{dir: dir, tests: o.tests, limits: map[string]time.Duration{}}
 	count, left := map[verdict]int{}, len(all)
 	for _, m := range all {
-		v, err := t.try(ctx, m)
+		v, err := quick.try(ctx, m)
+		if v == survived && o.slow != "" {
+			v, err = thorough.try(ctx, m)
+		}
 		if ctx.Err() != nil {
 			break
 		}

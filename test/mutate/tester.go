@@ -39,6 +39,7 @@ var isolation = []string{
 type tester struct {
 	dir    string                   // for temporary files
 	tests  string                   // the value of go test's -run
+	skip   string                   // the value of go test's -skip
 	limits map[string]time.Duration // for the packages whose tests have passed without a mutation
 }
 
@@ -113,7 +114,8 @@ func (t *tester) test(ctx context.Context, pkg string) error {
 	if os.Geteuid() == 0 {
 		args = append(args, isolation...)
 	}
-	return t.execute(ctx, pkg, append(args, t.binary(), "-test.short", "-test.failfast", "-test.run="+t.tests)...)
+	args = append(args, t.binary(), "-test.short", "-test.failfast", "-test.run="+t.tests, "-test.skip="+t.skip)
+	return t.execute(ctx, pkg, args...)
 }
 
 // execute runs a command, and kills its process group when ctx ends.
