@@ -38,7 +38,7 @@ func newLeftImage(t *testing.T) *leftImage {
 	l := &leftImage{bench: newBench(t), path: filepath.Join(t.TempDir(), "web1.raw")}
 	l.cluster = &fixedCluster{state: core.State{Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}}}}
 	n := l.a.node
-	n.Cluster, n.DiskDir = l.cluster, n.Libvirt.Images.Own
+	n.Cluster, n.DiskDir, n.Libvirt.Log = l.cluster, n.Libvirt.Images.Own, n.Log
 	n.Host = func(core.Node) hosts.Host { return hoststest.Local(l) }
 	n.ReportProblem = func(_, problem string) { l.problem = problem }
 	l.protect(func(*core.Protection) {})
