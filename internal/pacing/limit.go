@@ -13,8 +13,8 @@ const MaxDelay = 3500 * time.Millisecond
 // ErrTooSlow is wrapped by the errors that end a session at MaxDelay.
 var ErrTooSlow = errors.New("the guest could not wait any longer for its replica")
 
-// adjacent is the gap below which one request can be affected by two delays.
-const adjacent = time.Second
+// Adjacent is the gap below which one request can be affected by two delays.
+const Adjacent = time.Second
 
 // Allowance tracks how much of MaxDelay is left. A reply that just misses one checkpoint waits for two commits, so each
 // delay shares the limit with the previous one. The zero value is ready to use.
@@ -26,7 +26,7 @@ type Allowance struct {
 
 // Begin starts a delay, and returns the time by which it must end.
 func (a *Allowance) Begin(now time.Time) (deadline time.Time) {
-	if now.Sub(a.ended) >= adjacent {
+	if now.Sub(a.ended) >= Adjacent {
 		a.carried = 0
 	}
 	a.began = now
@@ -36,7 +36,7 @@ func (a *Allowance) Begin(now time.Time) (deadline time.Time) {
 // End ends the delay. A throttled guest hardly runs between its pauses, so all consecutive long ones share the limit.
 func (a *Allowance) End(now time.Time, throttled bool) {
 	took := now.Sub(a.began)
-	if !throttled || took < adjacent {
+	if !throttled || took < Adjacent {
 		a.carried = 0
 	}
 	a.carried, a.ended = a.carried+took, now

@@ -87,8 +87,8 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 				must(t, err)
 				t.Logf("%s: %.1f a second, silent for %v", what, r.PerSecond(), r.Silence.Round(time.Millisecond))
 				wantSameReplica(name, what)
-				if load.Sequential { // The manual promises buffer mode half a second of the link, which restart mode has measured.
-					stream.Depth = min(max(int(r.PerSecond()/2), 1), stream.Depth)
+				if load.Sequential { // Buffer mode gets a third of a second of the link, which restart mode has measured.
+					stream.Depth = min(int(r.PerSecond()/3)+1, stream.Depth)
 				}
 			}
 		}

@@ -197,8 +197,8 @@ func (c *checkpoints) Capture(e *protocol.Epoch, stopped func() error) error {
 	onStopped := func() error {
 		c.flushed = time.Now()
 		c.noteStall()
-		c.flow.diskBytes = c.disks.PendingBytes()
-		c.unsent.Store(int64(c.disks.Unsent()))
+		c.flow.diskBytes, c.flow.unsent = c.disks.PendingBytes(), c.disks.Unsent()
+		c.unsent.Store(int64(c.flow.unsent))
 		err := stopped()
 		c.checkpoint.DiskWrites = e.DiskWrites
 		c.faults.Stopped(e.DiskWrites > 0)

@@ -79,6 +79,7 @@ type flowControl struct {
 	rise    float64 // the average share by which that rate grows from one checkpoint to the next; a fall counts as 0
 
 	diskBytes int // the disk writes that are committed with the last checkpoint, and so take a part of its time
+	unsent    int // those of them that were still waiting for the link at its pause
 
 	meter *linkMeter // nil before the initial copy
 	full  bool       // the meter has measured the link
@@ -173,6 +174,11 @@ func (f *flowControl) holds(bytes int, ran time.Duration) bool {
 	transfer := f.transferTime(bytes)
 	if f.outgrowsBudget(bytes, ran, max(transfer, f.took)) { // Even a small checkpoint takes time to commit.
 		return true
+	}
+	// Slices hardly shrink a checkpoint that consists of the writes in flight and their buffers, and pauses of this length
+	// would add up to pacing.MaxDelay. The queue of its disk writes slows such a guest down.
+	if bytes <= 2*f.unsent && f.transferTime(bytes+f.unsent) >= pacing.Adjacent {
+		return false
 	}
 	if f.full && f.slice == 0 && timeFor(bytes-f.previous, f.plainRate()) > f.safeBurst() {
 		return true // A burst may just have begun, and on a slow link it would outlast even a small commit.

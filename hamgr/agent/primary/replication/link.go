@@ -35,7 +35,7 @@ const (
 	// exitDelay is how long the process of a QEMU that has closed its stream may still exist.
 	exitDelay = 100 * time.Millisecond
 	// longDrain is the time from which the disk writes in flight are a cause of a late commit.
-	longDrain = 500 * time.Millisecond
+	longDrain = time.Second / 3
 )
 
 // link is a session's connection to the backup host, together with the context and the goroutines that end with it.

@@ -90,3 +90,34 @@ func TestHowLongACheckpointMayWaitForTheBackupDisk(t *testing.T) {
 		}
 	}
 }
+
+// However short its slice is, this guest fills new buffers for all of its writes.
+func TestGuestIsNotPausedAgainAndAgainForItsWritesInFlight(t *testing.T) {
+	const link = 11.6e6
+	for _, inFlight := range []int{2 << 20, 4 << 20, 6 << 20, 8 << 20} {
+		f, ran, now := flowControl{full: true, peak: link, rate: gigabit}, 25*time.Millisecond, time.Unix(1e9, 0)
+		var allowance pacing.Allowance
+		for epoch := range 20 {
+			bytes := inFlight + epoch%3<<19
+			f.diskBytes, f.unsent = bytes, bytes
+			held, transfer := f.holds(bytes, ran), timeFor(2*bytes, link)
+			deadline := allowance.Begin(now)
+			if now = now.Add(transfer); now.After(deadline) {
+				t.Fatalf("%d MiB: epoch %d is %v late", inFlight>>20, epoch, now.Sub(deadline))
+			}
+			allowance.End(now, held)
+			f.committed(now, bytes, ran, transfer, held)
+			if ran = transfer; held {
+				ran = f.slice
+			}
+		}
+	}
+}
+
+func TestWritesInFlightExcuseNoOtherCheckpointFromAPause(t *testing.T) {
+	for name, c := range map[string]struct{ bytes, unsent int }{"mostly memory": {200 << 20, 16 << 20}, "a short commit": {16 << 20, 16 << 20}} {
+		if f := (flowControl{slice: minSlice, unsent: c.unsent}); !f.holds(c.bytes, minSlice) {
+			t.Errorf("%s: got a guest that runs during the commit", name)
+		}
+	}
+}
