@@ -277,8 +277,8 @@ func TestRunResumesGuestsAndWatchesTheirImages(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() { check.Send(t, ended, a.Run(ctx, h), "Run's result is delivered") }()
 	check.Until(t, "the guest runs again", func() bool {
-		paused, err := h.IsPaused(ctx, "web1")
-		return !paused && err == nil
+		info, err := h.Inspect(ctx, "web1")
+		return err == nil && info.Running() && !info.Paused()
 	})
 	check.Until(t, "its images are watched", func() bool {
 		stacks := make([]byte, 1<<20)
