@@ -437,13 +437,13 @@ func TestReplicaIsNotContinuedWithoutItsBase(t *testing.T) {
 		want   protocol.Resync // empty if the session is refused
 		cause  string
 	}{
-		"the base is there": {func(c ownSite, r *replica) wire.Hello { return c.nextHello() }, protocol.ResyncBitmap, ""},
+		"the base is there": {func(c ownSite, _ *replica) wire.Hello { return c.nextHello() }, protocol.ResyncBitmap, ""},
 		"it is out of reach": {
-			func(c ownSite, r *replica) wire.Hello { c.hide(c.aside); return c.nextHello() }, protocol.ResyncFull, "was unavailable",
+			func(c ownSite, _ *replica) wire.Hello { c.hide(c.aside); return c.nextHello() }, protocol.ResyncFull, "was unavailable",
 		},
 		"so, in the same generation": {func(c ownSite, r *replica) wire.Hello { c.hide(c.aside); return r.hello }, "", ""},
 		"it has changed": {
-			func(c ownSite, r *replica) wire.Hello { c.changeBase(); return c.nextHello() }, protocol.ResyncFull, "had failed",
+			func(c ownSite, _ *replica) wire.Hello { c.changeBase(); return c.nextHello() }, protocol.ResyncFull, "had failed",
 		},
 	} {
 		c := newOwnSite(t)

@@ -110,7 +110,7 @@ func TestEmptyOverlayIsMadeOnlyInAFreePlace(t *testing.T) {
 		made, fails bool
 	}{
 		"the place is free": {prepare: func(ownSite, *replica) {}, made: true},
-		"beside an older copy": {prepare: func(c ownSite, r *replica) {
+		"beside an older copy": {prepare: func(c ownSite, _ *replica) {
 			must(t, storage.CreateSealed(c.node.Disks().CopyDir(g1, 1), c.move.Hello, time.Now(), nil, nil))
 		}, made: true},
 		"an earlier attempt is there": {prepare: func(c ownSite, r *replica) {
@@ -169,7 +169,7 @@ func TestOverlayThatTheGuestHasLeftIsItsNextReplica(t *testing.T) {
 func TestCopyStaysPrimaryIfItsDemotionFails(t *testing.T) {
 	for name, prepare := range map[string]func(ownSite, *replica){
 		"its storage has failed": func(c ownSite, _ *replica) { c.node.Storage.NoteFailure(c.node.DiskDir, "worn out") },
-		"its base has another name": func(c ownSite, r *replica) {
+		"its base has another name": func(c ownSite, _ *replica) {
 			c.recordImageAs(func(o *image.Own) { o.Aside, o.Format = "/elsewhere", "raw" })
 		},
 		"the record of the move stays": func(c ownSite, _ *replica) {
