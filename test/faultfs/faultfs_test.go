@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -55,6 +56,24 @@ func TestPowerCutKeepsWhatWasFlushed(t *testing.T) {
 	wantContent(t, file.Name(), 'b')
 	if _, err := os.Stat(renamed); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v for a name that was never flushed, want it to be missing", err)
+	}
+}
+
+func TestPowerCutUndoesARenameBelowAPinnedDirectory(t *testing.T) {
+	f, file := withFile(t)
+	before, err := file.Stat()
+	check.Must(t, err)
+	f.Inject(Fault{Calls: Writes, After: 2, Error: unix.EIO})
+	check.Must(t, safepath.Beside(file.Name(), func(pinned string) error {
+		return errors.Join(os.Rename(pinned, pinned+".renamed"), os.Symlink("nowhere", pinned))
+	}))
+	if err := write(file, 'b'); !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v from the third change, want EIO", err)
+	}
+
+	check.Must(t, f.CutPower(0, 1))
+	if now, err := os.Lstat(file.Name()); err != nil || !os.SameFile(before, now) {
+		t.Errorf("got another file or the error %v, want the same file under its old name", err)
 	}
 }
 

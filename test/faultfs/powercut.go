@@ -85,6 +85,7 @@ func (c powerCut) pick(node inode, flushed version) version {
 // restoreDir changes the directory at path, which has the given entries now.
 func (c powerCut) restoreDir(path string, dir inode, present map[string]inode) (err error) {
 	entries := c.pick(dir, dir.flushed()).entries
+	present, err = undoRenames(path, present, entries)
 	for name, node := range present {
 		if entries[name] != node {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(path, name)))
@@ -109,6 +110,30 @@ func (c powerCut) restoreDir(path string, dir inode, present map[string]inode) (
 		}
 	}
 	return err
+}
+
+// undoRenames gives files the names that they have in wanted, so that they keep their inodes and their attributes. It
+// returns the entries of the directory afterwards.
+func undoRenames(dir string, present, wanted map[string]inode) (now map[string]inode, err error) {
+	const mark = ".faultfs" // One file may need the name of another.
+	now = maps.Clone(present)
+	var moved []string
+	for to, node := range wanted {
+		for from, candidate := range now {
+			if node.kind == unix.DT_REG && candidate == node && wanted[from] != node && present[to] != node {
+				err = errors.Join(err, os.Rename(filepath.Join(dir, from), filepath.Join(dir, to+mark)))
+				delete(now, from)
+				moved = append(moved, to)
+				break
+			}
+		}
+	}
+	for _, name := range moved {
+		path := filepath.Join(dir, name)
+		err = errors.Join(err, os.RemoveAll(path), os.Rename(path+mark, path))
+		now[name] = wanted[name]
+	}
+	return now, err
 }
 
 // mix returns what is left of a file.

@@ -216,6 +216,9 @@ static int kind_of(int call, const long *arg)
 	return WRITES;
 }
 
+// PINNED begins the paths with which package safepath changes the entries of a directory.
+#define PINNED "/proc/self/fd/"
+
 // mount_of returns the file system that a call is about, if it is one of ours. It fills in st if the call has a descriptor.
 static const struct mount *mount_of(int call, const long *arg, struct stat *st)
 {
@@ -238,6 +241,11 @@ static const struct mount *mount_of(int call, const long *arg, struct stat *st)
 	default:
 		if (fstat(arg[0], st) < 0)
 			return NULL;
+	}
+	if (path && call != SYS_openat && strncmp(path, PINNED, strlen(PINNED)) == 0) {
+		if (fstat(atoi(path + strlen(PINNED)), st) < 0)
+			return NULL;
+		path = NULL;
 	}
 	for (const struct mount *m = mounts; m < mounts + MOUNTS; m++)
 		if (path ? strncmp(path, m->path, strlen(m->path)) == 0 : st->st_dev == m->device)
