@@ -25,7 +25,7 @@ func (c *cluster) check(ctx context.Context) error {
 				return err
 			}
 			return errors.Join(c.eachGuest(ctx, c.checkCopies), c.eachGuest(ctx, c.checkDefinition),
-				c.eachGuest(ctx, c.checkDefinedDisks), c.checkKeptDisks(ctx),
+				c.eachGuest(ctx, c.checkDefinedDisks), c.eachGuest(ctx, c.checkOwnImages), c.checkKeptDisks(ctx),
 				inParallel(c.bed.Nodes(), func(host string) error { return c.checkHost(ctx, host) }))
 		}),
 	)

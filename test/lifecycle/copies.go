@@ -23,10 +23,12 @@ type copyHistory struct {
 	seen      []string // at the last check
 	abandoned []string // existed when a timeline ended, and may therefore be listed as diverged
 	diverged  []string // were listed as diverged, and must stay
+
+	own ownImages // on the present timeline
 }
 
 // newTimeline is for a step after which hamgr cannot know that the guest has the writes of its existing copies.
-func (h *copyHistory) newTimeline() { h.abandoned = append(h.abandoned, h.seen...) }
+func (h *copyHistory) newTimeline() { h.abandoned, h.own = append(h.abandoned, h.seen...), nil }
 
 func (h *copyHistory) remember(copies []apiv1.DiskCopy) {
 	h.seen = nil

@@ -80,5 +80,6 @@ func (c *cluster) detachDisk(ctx context.Context, g *guest, d *dataDisk, live, n
 
 // moveDisk moves the guest's first disk to a pool.
 func (c *cluster) moveDisk(ctx context.Context, g *guest, pool string) error {
+	delete(g.copies.own, "vda")
 	return c.sh(ctx, c.anyHost(), "hamgr disks %s --move %s --disk vda", g.name, pool)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os/exec"
 
@@ -19,6 +20,9 @@ func (c *cluster) downgrade(ctx context.Context, g *guest, role string) error {
 	host := c.hostOf(g, role)
 	if err := c.evacuate(ctx, host); err != nil {
 		return err
+	}
+	for _, g := range c.guests { // The older release makes raw replicas, which then stay in use.
+		maps.DeleteFunc(g.copies.own, func(_ string, own ownImage) bool { return own.host == host })
 	}
 	err = inOrder(
 		func() error { return c.install(ctx, host, previousDir, "<<'END'\n"+string(unit)+"END") },

@@ -18,7 +18,11 @@ func (c *cluster) protect(ctx context.Context, g *guest) error {
 }
 
 func (c *cluster) move(ctx context.Context, g *guest, role string) error {
-	g.host = c.hostOf(g, role)
+	return c.moveTo(ctx, g, c.hostOf(g, role))
+}
+
+func (c *cluster) moveTo(ctx context.Context, g *guest, host string) error {
+	g.host = host
 	if err := c.planMove(ctx, g); err != nil {
 		return err
 	}
@@ -134,6 +138,7 @@ func (c *cluster) reprotect(ctx context.Context, g *guest, variant string) error
 	script := "hamgr unprotect " + g.name
 	if variant == "move-disks" {
 		script = "dir=$(mktemp -d -p /var/lib/libvirt/images); chmod 755 $dir; " + script + " --disks $dir"
+		g.copies.own = nil
 	}
 	return inOrder(
 		func() error { return c.sh(ctx, g.host, "%s", script) },

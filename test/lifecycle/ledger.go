@@ -56,6 +56,11 @@ func (c *cluster) write(ctx context.Context, g *guest) error {
 	if g.hangUp == nil {
 		c.connect(ctx, g)
 	}
+	return c.record(ctx, g)
+}
+
+// record is write without a client.
+func (c *cluster) record(ctx context.Context, g *guest) error {
 	g.records++
 	if g.uefi {
 		if err := c.ask(ctx, g, counterVariable+"&value="+counterValue(g.records), new(any)); err != nil {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -20,7 +21,11 @@ func run(ctx context.Context, o options) error {
 	}
 	defer c.close()
 	// A first step that starts a new timeline needs to know which copies it abandons.
-	listCopies := func() error { return c.eventually(ctx, func() error { return c.eachGuest(ctx, c.checkCopies) }) }
+	listCopies := func() error {
+		return c.eventually(ctx, func() error {
+			return errors.Join(c.eachGuest(ctx, c.checkCopies), c.eachGuest(ctx, c.checkOwnImages))
+		})
+	}
 	if err := inOrder(func() error { return c.setUp(ctx) }, listCopies); err != nil {
 		return fmt.Errorf("set up the cluster: %w", err)
 	}

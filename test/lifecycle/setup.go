@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -71,6 +73,8 @@ func startHosts(ctx context.Context, o options) (*cluster, error) {
 func (c *cluster) close() {
 	c.bed.Down()
 	for _, f := range c.files {
+		// A loop device that was set aside would stay read-only for its next user. This fails for the other files.
+		_ = unix.IoctlSetPointerInt(int(f.Fd()), unix.BLKROSET, 0)
 		f.Close()
 	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 )
 
@@ -50,6 +51,9 @@ var procedures = []procedure{
 	{"rewire", 1, unplanned, roles, (*cluster).rewire},
 	{"reprotect", 2, unplanned, []string{"in-place", "move-disks"}, (*cluster).reprotect},
 	{"move-disk", 2, unplanned, []string{volumePool, filePool}, (*cluster).moveDisk},
+	{"cut-aside", 1, unplanned, nil, (*cluster).cutSetAside},
+	{"cut-merge", 2, unplanned, slices.Concat(mergeStages, []string{"renamed"}), (*cluster).cutMerge},
+	{"lose-base", 1, unplanned, []string{"delete", "overwrite"}, (*cluster).loseBase},
 	{"rejoin", 1, planned, roles, (*cluster).rejoin},
 	{"downgrade", 1, unplanned, roles, (*cluster).downgrade},
 	{"restore-state", 1, unplanned, []string{"old", "fresh"}, (*cluster).restoreState},
