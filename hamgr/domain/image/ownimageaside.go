@@ -17,6 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
@@ -44,6 +45,11 @@ type Departure struct {
 // image does not affect the others. Errors: ErrImageInUse.
 func SetAside(ctx context.Context, h *virt.Host, uuid string, d Departure) error {
 	return editOwn(ctx, h, uuid, func(e *ownEdit) error {
+		// A daemon that was killed may have left the record unflushed. A rename or an overlay is about to rely on it.
+		if err := durable.SyncDir(ownDir(h)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("flush the record of the guest's own images: %w", err)
+		}
+
 		var failures []error
 		for i := range e.Images {
 			o := &e.Images[i]
