@@ -20,6 +20,7 @@ func (w *world) check() {
 			w.checkPlaces(g, c)
 		}
 		w.checkOwnImages(g)
+		w.checkOwnersNames(g)
 		w.checkLoss(g, now)
 	}
 

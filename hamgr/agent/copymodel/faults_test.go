@@ -81,6 +81,15 @@ func (w *world) withoutFault(run func()) {
 	run()
 }
 
+// besideFault is withoutFault for I/O that precedes the daemon's.
+func (w *world) besideFault(run func()) {
+	armed := w.armed
+	w.withoutFault(run)
+	if w.armed = false; armed {
+		w.arm()
+	}
+}
+
 // endFault makes the step's fault happen if it has not yet, and then ends it.
 func (w *world) endFault(g *guest) {
 	f := w.fault

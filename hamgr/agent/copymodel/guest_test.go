@@ -122,6 +122,10 @@ type guest struct {
 	lostBase    bool    // the owner has deleted or overwritten the first one
 	handover    bool    // it has left that host in a planned move, and nothing has happened since that rules out a reuse
 
+	aside    map[string]bool // the own images that have been set aside since it last ran from them, by target
+	merge    *merge          // nil unless its overlays are merged in this step
+	reclaims bool            // its images get their names back in this step
+
 	offered map[uint64][]wire.Disk // in the HELLO of each generation
 	order   *listedCopy            // the copy that the guest is to be booted from in this step, or nil
 
@@ -139,7 +143,7 @@ func newGuest(index, disks int) *guest {
 	g := &guest{
 		name: fmt.Sprint("g", index), uuid: fmt.Sprintf("00000000-0000-0000-0000-%012d", index+1),
 		disks: content{}, commits: map[string][]commit{}, detached: map[string][]byte{},
-		offered: map[uint64][]wire.Disk{},
+		offered: map[uint64][]wire.Disk{}, aside: map[string]bool{},
 	}
 	g.attach("vda", 4)
 	if disks > 1 {

@@ -23,6 +23,8 @@ func TestModel(t *testing.T) { checkPlans(t, drawPlan, "200", "1") }
 
 func TestModelWithOwnImages(t *testing.T) { checkPlans(t, drawOwnPlan, "60", "1") }
 
+func TestModelWithReturns(t *testing.T) { checkPlans(t, drawReturnPlan, "60", "1") }
+
 // checkPlans runs random plans. The flags of rapid override the arguments, and the seed 0 is a fresh one.
 func checkPlans(t *testing.T, draw func(*rapid.T) plan, count, seed string) {
 	m := machineFor(t)

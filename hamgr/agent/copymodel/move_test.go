@@ -2,8 +2,8 @@ package copymodel
 
 import (
 	"context"
+	"errors"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/faultfs"
 )
@@ -18,18 +19,23 @@ import (
 // This file moves guests to the host under test and away from it. After a planned move, that host reuses the disks that
 // the guest has run from: it updates its own copy in place, and only reads a user's images.
 
-// reside lets a guest that the host under test has never seen run there, from the user's own images.
-func (w *world) reside(g *guest, _, _ int) {
+// reside lets a guest that the host under test has never seen run there, from the user's own images. If n is 1,
+// they are in volatileDir.
+func (w *world) reside(g *guest, n, _ int) {
 	if p := w.managers.of(g); p.Generation > 1 || p.Primary == here {
 		return
 	}
 	w.withoutFault(func() {
 		g.originalDir = filepath.Join(ownersDir, g.name)
+		if n == 1 {
+			g.originalDir = filepath.Join(w.volatileDir(), g.name)
+		}
 		g.dir, g.left = g.originalDir, g.disks
-		must(os.MkdirAll(g.dir, 0o700))
+		must(durable.MkdirAll(g.dir, 0o700))
 		spec := standby.Spec{XML: g.xml(), Disks: map[string]image.Image{}}
 		for target, sectors := range g.disks {
 			must(faultfs.WriteSparse(g.path(target), expand(sectors)))
+			must(errors.Join(durable.SyncDir(g.path(target)), durable.SyncDir(g.dir)))
 			spec.Disks[target] = image.Image{Path: g.path(target)}
 		}
 		_, err := bootDomain(context.Background(), w.libvirt, spec)

@@ -60,18 +60,12 @@ func (w *world) loseBase(g *guest, n, m int) {
 		return c.Role == core.RolePrimary && len(c.Info.Bases) > 0
 	})
 	info, err := os.Lstat(base)
-	if err != nil || g.lostBase || w.runsHere(g) || ranFromIt || w.managers.of(g).Spare.Ran {
+	if err != nil || !info.Mode().IsRegular() || g.lostBase || w.runsHere(g) || ranFromIt || w.managers.of(g).Spare.Ran {
 		return
 	}
 
 	w.log.Info("LOSE " + base)
-	if n%2 == 0 {
-		must(os.Remove(base))
-	} else {
-		other := expand(slices.Repeat([]byte{g.nextValue()}, int(info.Size()/sectorSize)))
-		later := info.ModTime().Add(time.Minute)
-		must(errors.Join(os.WriteFile(base, other, 0o600), os.Chtimes(base, later, later)))
-	}
+	w.besideFault(func() { changeImage(base, n%2 == 0) })
 	g.lostBase, g.original, g.handover, g.redundant, w.harmed = true, nil, false, true, true
 	if g.link != nil {
 		g.link.disturbed = true

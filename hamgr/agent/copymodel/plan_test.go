@@ -42,7 +42,7 @@ var (
 	faultNames = strings.Fields(`restart powerCut powerCut full full readError writeError flushError delete replace
 		poolFull unmount rollBack`)
 	// longActions make many system calls, and so get most of the faults.
-	longActions = strings.Fields(`commit sync resync seed failover moveHere bootStale shutDown`)
+	longActions = strings.Fields(`commit sync resync seed failover moveHere bootStale shutDown setAside reclaim merge`)
 )
 
 // openings begin half of the plans with a situation that random steps rarely reach.
@@ -103,6 +103,28 @@ func drawOwnPlan(t *rapid.T) plan {
 	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, 1, actions, faults) }), 0, 4)
 	for range 3 {
 		p.steps = append(p.steps, steps.Draw(t, "steps")...)
+	}
+	return p
+}
+
+// drawReturnPlan returns a plan for a guest that leaves its own images and comes back to them, again and again. Those
+// images lose what is unflushed in a power cut.
+func drawReturnPlan(t *rapid.T) plan {
+	p := plan{capacity: roomy, guests: []int{1 + uniform(2).Draw(t, "disks")}, pooled: []int{uniform(3).Draw(t, "pooled")}}
+	p.steps = []step{{action: "own", n: 1}}
+	faults := strings.Fields("kill powerCut powerCut restart")
+	others := strings.Fields("write write discard commit grow wait resync merge setAside reclaim changeBases changeBases loseBase")
+	for range rapid.IntRange(1, 3).Draw(t, "rounds") {
+		for _, actions := range [][]string{{"move"}, {"setAside"}, {"resync"}, {"moveHere", "failover"}, {"merge"}} {
+			if rapid.Bool().Draw(t, "other") {
+				p.steps = append(p.steps, drawStep(t, 1, others, faults))
+			}
+			s := drawStep(t, 1, actions, faults)
+			if s.action == "resync" { // It has to succeed, or the guest could not come back.
+				s = step{action: "resync", n: s.n % 44, m: s.m}
+			}
+			p.steps = append(p.steps, s)
+		}
 	}
 	return p
 }

@@ -99,7 +99,10 @@ func (w *world) fitsAlone(g *guest) bool {
 // checkLeftovers checks that disk_dir and the pool contain only the replicas, and what only an operator may delete.
 func (w *world) checkLeftovers() {
 	w.pass(time.Second) // A deletion that has just begun may be waiting for libvirt.
-	replicas, kept := w.poolRecords(), []string{w.disk.Dir() + "/own"}
+	replicas, kept := w.poolRecords(), []string{w.volatileDir()}
+	for _, records := range []string{"own", "merges", "newest"} {
+		kept = append(kept, filepath.Join(w.disk.Dir(), records))
+	}
 	for g, copies := range w.list() {
 		for _, c := range copies {
 			switch {

@@ -26,12 +26,18 @@ const here = "here"
 // ownersDir has the user's own images. It is in the private tmpfs of faultfs.FS.Attach, and has no faults.
 const ownersDir = "/mnt/images"
 
+// volatileDir has them instead if they are to lose what is unflushed. It is on the pool's file system.
+func (m machine) volatileDir() string { return m.disk.Second.Dir() + "/images" }
+
 // machine is what all plans share, because it is slow to set up.
 type machine struct {
 	disk    *faultfs.FS    // disk_dir and the pool
 	scratch *faultfs.Tmpfs // all other directories
 	libvirt *virt.Host
 	tls     certificates
+
+	// onFault, if set, sees what each fault has left. fired is false if the step has made too few system calls for it.
+	onFault func(w *world, g *guest, fired bool)
 }
 
 var sharedMachine = sync.OnceValues(func() (m machine, err error) {
@@ -186,7 +192,14 @@ func (w *world) take(s step) {
 	actions[s.action](w, g, s.n, s.m)
 	w.settle()
 	w.measure()
+	fired := w.disk.Fired()
 	w.endFault(g)
+	w.stopMerge(g)
+	if w.onFault != nil && s.fault.kind != "" {
+		w.onFault(w, g, fired)
+	}
+	w.finishMerge(g)
+	w.finishReclaim(g)
 	w.finishFailover(g)
 	w.check()
 }

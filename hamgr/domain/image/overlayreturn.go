@@ -138,6 +138,8 @@ type Return struct {
 	Limit time.Duration
 	// Progress may be nil.
 	Progress func(target string, done, total uint64)
+	// Commit takes the place of QEMU's block job in a test that has no QEMU. It is nil otherwise.
+	Commit func(target string, beforePivot func() error, afterPivot func()) error
 }
 
 // Run merges each overlay into the image below it, gives that image its name back, and deletes the overlay. After an
@@ -208,17 +210,14 @@ func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline 
 	if r.Progress != nil {
 		job.progress = func(done, total uint64) { r.Progress(o.target, done, total) }
 	}
-	scan, err := job.scanOf(ctx, h, r.Guest)
-	if err != nil {
-		return err
-	}
-	job.beforePivot = func() error {
-		_ = scan.CarryMarks(ctx) // Without the dirty bitmaps, the next resync compares checksums.
-		return note.advance(ctx, h, storageid.WorkPatience, stagePivoting)
-	}
+	job.beforePivot = func() error { return note.advance(ctx, h, storageid.WorkPatience, stagePivoting) }
 	job.afterPivot = func() {
 		syncDefinitions(ctx)
 		_ = note.advance(context.WithoutCancel(ctx), h, switchPatience, stageSwitched) // settle repeats it.
+	}
+	commit, err := r.prepare(ctx, h, job)
+	if err != nil {
+		return err
 	}
 
 	// QEMU before 9.1 keeps the base writable after a cancelled merge, so its version is not final until the guest is off.
@@ -234,8 +233,22 @@ func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline 
 		if err := allowWritesInAppArmor(ctx, r.UUID, o.base); err != nil {
 			return err
 		}
-		return runBlockJob(ctx, h, r.Guest, job)
+		return commit()
 	}, stillWritable)
+}
+
+// prepare returns the function that runs a merge's job until its pivot.
+func (r Return) prepare(ctx context.Context, h *virt.Host, job blockJob) (commit func() error, err error) {
+	record := job.beforePivot
+	if r.Commit != nil {
+		return func() error { return r.Commit(job.disk, record, job.afterPivot) }, nil
+	}
+	scan, err := job.scanOf(ctx, h, r.Guest)
+	job.beforePivot = func() error {
+		_ = scan.CarryMarks(ctx) // Without the dirty bitmaps, the next resync compares checksums.
+		return record()
+	}
+	return func() error { return runBlockJob(ctx, h, r.Guest, job) }, err
 }
 
 // mergeJob commits a disk's top image into the one below it.
