@@ -289,7 +289,8 @@ func TestReturnEndsUnderSteadyWrites(t *testing.T) {
 		writer := l.writeOn(slowDir, speed)
 
 		tell(t, b, "h1", "undrain", "h2")
-		protectedNow(t, b)
+		_, err := b.AwaitProtected(t.Context(), "h3", 10*time.Minute) // The sync shares the device with the writer.
+		must(t, err)
 		if _, err := b.Run(t.Context(), "h1", runsFrom(path)); err != nil {
 			t.Logf("the automatic merge was given up; silent for %v so far", writer.Progress().Silence)
 			awaitOn(t, b, "h1", asksForMerge)
