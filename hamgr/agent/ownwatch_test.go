@@ -181,7 +181,7 @@ func TestImageIsAdoptedOnlyIfItsOwnerHasDefinedTheGuestHere(t *testing.T) {
 			l.protect(func(p *core.Protection) {
 				p.Primary, p.Origins = "h1", map[string]core.Origin{"vda": {Path: l.path, Format: "raw"}}
 			})
-			l.define(fileDisk(l.addCopy("vda.raw", nil)))
+			l.define(fileDisk(l.addCopy("vda.raw", []byte("copy"))))
 			l.must(errors.Join(os.Remove(l.recordFile()), h.StartDomain(t.Context(), "web1", 0, nil)))
 			l.must(errorOf(l.a.Disks(t.Context(), "web1", nil)))
 			if c.recorded {

@@ -491,7 +491,7 @@ func TestImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
 			must(t, err)
 			last := diskRecord{Disks: onVDA(g.path), Identities: map[string]storageid.ID{g.path: id}}
 			if c.returned {
-				last = diskRecord{Disks: onVDA(g.h.Images.Own + "/g/3/vda.raw")}
+				last = diskRecord{Disks: onVDA(writeImage(t, g.h.Images.Own+"/g/3/vda.raw"))}
 			}
 			must(t, last.save(recordPath(g.h, "mover")))
 			if c.shared {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -146,7 +147,8 @@ func isNamed(ctx context.Context, h *virt.Host, uuid, path string) (bool, error)
 
 // AdoptOwn records the own images of a guest that was protected by a release below level 14, which kept no such record.
 // An image among the protection's origins counts if the guest last ran from it on this host. It also counts if the guest
-// has returned to hamgr's copy, and its owner rather than hamgr has defined it here. No overlay will lie on either.
+// has returned to hamgr's copy, and its owner rather than hamgr seems to have defined it here. Those releases did
+// not always record who had, so that image must also have the size of the copy. No overlay will lie on either.
 func AdoptOwn(ctx context.Context, h *virt.Host, p core.Protection, definedByOwner bool) error {
 	newest, err := loadRecord(recordPath(h, p.Domain))
 	if err != nil {
@@ -170,6 +172,9 @@ func AdoptOwn(ctx context.Context, h *virt.Host, p core.Protection, definedByOwn
 
 			o := Own{Target: target, Path: at.Path, Source: origin.Path, Format: origin.Format}
 			adopt, err := o.adopt(ctx, h, id, p.CopyShared)
+			if adopt && !ranFromIt {
+				adopt, err = haveSameSize(ctx, Image{Path: o.Path, Format: o.Format}, newest.Disks[target])
+			}
 			if failures = append(failures, err); !adopt {
 				continue
 			}
@@ -202,6 +207,31 @@ func (o *Own) adopt(ctx context.Context, h *virt.Host, id storageid.ID, copyShar
 	o.Unfit = "the guest left it under an earlier release of hamgr"
 	// A device whose name does not come from the guest may have been put to another use since.
 	return err == nil && (copyShared || !o.Shared) && o.Name != "", err
+}
+
+// haveSameSize reports whether two images exist, and hold disks with the same number of pages.
+func haveSameSize(ctx context.Context, a, b Image) (bool, error) {
+	const page = 4096
+	pages := func(i Image) (int64, error) {
+		return readImage(i.Path, func(f *os.File) (int64, error) {
+			size, err := f.Seek(0, io.SeekEnd)
+			if err == nil && i.Format == "qcow2" {
+				var header qcow2.Header
+				header, err = qcow2.ReadHeader(f)
+				size = int64(header.Size)
+			}
+			return (size + page - 1) / page, err
+		})
+	}
+	return storageid.Once(ctx, storageid.WorkPatience, "read the size of "+a.Path, func() (bool, error) {
+		first, firstErr := pages(a)
+		second, secondErr := pages(b)
+		err := errors.Join(firstErr, secondErr)
+		if failed := new(os.PathError); errors.As(err, &failed) && !errors.Is(err, os.ErrNotExist) {
+			return false, err
+		}
+		return err == nil && first == second, nil // A missing file or a foreign header is an answer.
+	})
 }
 
 // HasSnapshots reports whether a set-aside image has internal snapshots, which no other copy of the disk has.

@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
 func (g leftGuest) tryTidy(h *virt.Host, protected bool) ([]Own, error) {
@@ -221,7 +222,14 @@ func (a *adoption) origin(path string) { a.p.Origins["vda"] = core.Origin{Path: 
 func (a *adoption) returnTo(path string) { a.last = diskRecord{Disks: onVDA(path), Generation: 5} }
 
 func TestWhichImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
-	onCopy := func(a *adoption) { a.returnTo(a.h.Images.Own + "/g/3/vda.raw") }
+	onCopy := func(a *adoption) { a.returnTo(writeImage(a.T, a.h.Images.Own+"/g/3/vda.raw")) }
+	qcow2Of := func(size uint64) func(*adoption) {
+		return func(a *adoption) {
+			onCopy(a)
+			a.p.Origins["vda"] = core.Origin{Path: a.path, Format: "qcow2"}
+			must(a.T, os.WriteFile(a.path, append(qcow2.Header{Size: size}.Bytes(), make([]byte, 1<<16)...), 0o600))
+		}
+	}
 	for name, c := range map[string]struct {
 		change   func(*adoption)
 		images   int
@@ -231,6 +239,10 @@ func TestWhichImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
 		"it is the guest's newest":      {change: func(*adoption) {}, images: 1, timeline: 4},
 		"it is of an earlier timeline":  {change: func(a *adoption) { a.last.Generation = 4 }, images: 1},
 		"the guest is on a copy":        {change: onCopy, images: 1},
+		"a namesake of another size":    {change: func(a *adoption) { onCopy(a); must(a.T, os.Truncate(a.path, 1<<20)) }},
+		"qcow2 of the copy's size":      {change: qcow2Of(4096), images: 1},
+		"qcow2 of another size":         {change: qcow2Of(8192)},
+		"the copy is gone":              {change: func(a *adoption) { a.returnTo(a.h.Images.Own + "/g/3/vda.raw") }},
 		"the guest has another image":   {change: func(a *adoption) { a.returnTo("/other") }},
 		"the guest never had this disk": {change: func(a *adoption) { a.last.Disks = nil }},
 		"it is on the network":          {change: func(a *adoption) { onCopy(a); a.origin(cephA); a.h = withoutLibvirt(a.T, a.h) }},
