@@ -147,15 +147,15 @@ func TestOwnImagesAreLeftAloneUntilTheStateIsKnown(t *testing.T) {
 
 func TestAdoptionOfOwnImagesIsRepeatedOnlyAfterAFailure(t *testing.T) {
 	for name, c := range map[string]struct {
-		watch   ownWatch
+		watch   *ownWatch
 		adopted bool
 	}{
-		"the first round": {adopted: true},
-		"too early":       {watch: ownWatch{retry: time.Now().Add(time.Hour)}},
-		"done":            {watch: ownWatch{adopted: true}},
+		"the first round": {watch: &ownWatch{}, adopted: true},
+		"too early":       {watch: &ownWatch{retry: time.Now().Add(time.Hour)}},
+		"done":            {watch: &ownWatch{adopted: true}},
 	} {
 		a := readyAgent(t, &virt.Host{Images: virt.Images{Own: t.TempDir()}})
-		a.checkOwnImages(t.Context(), &c.watch)
+		a.checkOwnImages(t.Context(), c.watch)
 		if _, err := os.Stat(a.node.DataDir + "/own-images-recorded"); (err == nil) != c.adopted || c.adopted && !c.watch.adopted {
 			t.Errorf("%s: got %v for the mark, and adopted = %t, want an adoption: %t", name, err, c.watch.adopted, c.adopted)
 		}

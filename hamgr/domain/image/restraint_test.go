@@ -187,7 +187,7 @@ func TestReleaseThatFailsIsReported(t *testing.T) {
 	must(t, restraints{Limited: []limitedDisk{{"vda", refused}}}.write(g))
 	wantError(t, ReleaseRestrained(t.Context(), g.host), "set the I/O limits of disk vda")
 
-	must(t, g.Domain.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, "<damaged/>", restraintsKey, restraintsURI,
+	must(t, g.SetMetadata(libvirt.DOMAIN_METADATA_ELEMENT, "<damaged/>", restraintsKey, restraintsURI,
 		libvirt.DOMAIN_AFFECT_LIVE))
 	wantError(t, ReleaseRestrained(t.Context(), g.host), "damaged")
 }
