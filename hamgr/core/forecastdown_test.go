@@ -59,3 +59,22 @@ func TestForecastOfAGuestThatIsAlreadyDown(t *testing.T) {
 		}
 	}
 }
+
+// With a long heartbeat interval, the last heartbeat of a healthy primary is often too old for a real decision.
+func TestForecastPutsNoReplicaOnTheFailedHost(t *testing.T) {
+	s := State{Nodes: map[string]Node{}, Managers: map[string]string{}, Protections: map[string]Protection{"g": {
+		Order: Order{Domain: "g", Mode: Buffer},
+		Owner: Owner{Primary: "h1", Backup: "h2", Phase: Protected, Generation: 1},
+	}}}
+	v := View{
+		Self: "h3", Alive: []string{"h1", "h2", "h3"},
+		Dead:        func(string) (bool, string) { return false, "" },
+		Unheard:     func(string) time.Duration { return 2 * justHeard },
+		HostSilence: func(string) time.Duration { return 0 },
+	}
+	for _, host := range v.Alive {
+		s.Nodes[host], s.Managers[host] = Node{Name: host}, ""
+	}
+
+	wantEqual(t, "the backup host without h2", IfHostsDie(s, v)[1].Guests[0].Backup, "h3")
+}
