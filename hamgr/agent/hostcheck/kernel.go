@@ -63,7 +63,7 @@ func hugePages(read reader) (problem, advice string) {
 		return "", ""
 	}
 	return "guests lose their transparent huge pages when they fail over or move to this host",
-		"put the line 'w /" + shmemTHPFile + " - - - - advise' into /etc/tmpfiles.d/shmem-thp.conf, " +
+		"put this line into /etc/tmpfiles.d/shmem-thp.conf: 'w /" + shmemTHPFile + " - - - - advise', " +
 			"and run systemd-tmpfiles --create"
 }
 
