@@ -418,6 +418,7 @@ func TestVerificationKnowsTheBasesOfItsReplica(t *testing.T) {
 	job, err := r.openView("key")
 	must(t, err)
 	defer c.views.Close()
+	defer c.endSession(r) // Otherwise Close waits for the lease.
 	if got := job.State().Bases; !slices.Equal(got, storage.Bases{c.base()}) {
 		t.Errorf("got the bases %v, want %v", got, c.base())
 	}
