@@ -51,6 +51,18 @@ func ReadHeader(image io.ReaderAt) (Header, error) {
 	}, nil
 }
 
+// ReadSize returns the size of the disk in an image of any version.
+func ReadSize(image io.ReaderAt) (uint64, error) {
+	b := make([]byte, sizeOffset+8)
+	if _, err := image.ReadAt(b, 0); err != nil {
+		return 0, err
+	}
+	if string(b[:len(magic)]) != magic {
+		return 0, errors.New("qcow2: not an image")
+	}
+	return be.Uint64(b[sizeOffset:]), nil
+}
+
 // WriteSize changes the size of an image's disk. Its level 1 table must be large enough.
 func WriteSize(image io.WriterAt, size uint64) error {
 	_, err := image.WriteAt(be.AppendUint64(nil, size), sizeOffset)

@@ -173,7 +173,7 @@ func AdoptOwn(ctx context.Context, h *virt.Host, p core.Protection, definedByOwn
 			o := Own{Target: target, Path: at.Path, Source: origin.Path, Format: origin.Format}
 			adopt, err := o.adopt(ctx, h, id, p.CopyShared)
 			if adopt && !ranFromIt {
-				adopt, err = haveSameSize(ctx, Image{Path: o.Path, Format: o.Format}, newest.Disks[target])
+				adopt, err = o.fitsCopy(ctx, newest.Disks[target], newest.Identities[last])
 			}
 			if failures = append(failures, err); !adopt {
 				continue
@@ -209,23 +209,29 @@ func (o *Own) adopt(ctx context.Context, h *virt.Host, id storageid.ID, copyShar
 	return err == nil && (copyShared || !o.Shared) && o.Name != "", err
 }
 
-// haveSameSize reports whether two images exist, and hold disks with the same number of pages.
-func haveSameSize(ctx context.Context, a, b Image) (bool, error) {
+// fitsCopy reports whether an image and a copy exist, and hold disks with the same number of pages. id is the copy's, and
+// zero if it was not recorded.
+func (o *Own) fitsCopy(ctx context.Context, copied Image, id storageid.ID) (bool, error) {
+	if id.Name != "" {
+		if answer := storageid.Resolve(ctx, id); answer.State == storageid.Unreachable {
+			return false, answer.Err
+		}
+	}
+
 	const page = 4096
 	pages := func(i Image) (int64, error) {
 		return readImage(i.Path, func(f *os.File) (int64, error) {
-			size, err := f.Seek(0, io.SeekEnd)
-			if err == nil && i.Format == "qcow2" {
-				var header qcow2.Header
-				header, err = qcow2.ReadHeader(f)
-				size = int64(header.Size)
+			if i.Format == "qcow2" {
+				size, err := qcow2.ReadSize(f)
+				return int64((size + page - 1) / page), err
 			}
+			size, err := f.Seek(0, io.SeekEnd)
 			return (size + page - 1) / page, err
 		})
 	}
-	return storageid.Once(ctx, storageid.WorkPatience, "read the size of "+a.Path, func() (bool, error) {
-		first, firstErr := pages(a)
-		second, secondErr := pages(b)
+	return storageid.Once(ctx, storageid.WorkPatience, "read the size of "+o.Path, func() (bool, error) {
+		first, firstErr := pages(Image{Path: o.Path, Format: o.Format})
+		second, secondErr := pages(copied)
 		err := errors.Join(firstErr, secondErr)
 		if failed := new(os.PathError); errors.As(err, &failed) && !errors.Is(err, os.ErrNotExist) {
 			return false, err

@@ -223,11 +223,13 @@ func (a *adoption) returnTo(path string) { a.last = diskRecord{Disks: onVDA(path
 
 func TestWhichImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
 	onCopy := func(a *adoption) { a.returnTo(writeImage(a.T, a.h.Images.Own+"/g/3/vda.raw")) }
-	qcow2Of := func(size uint64) func(*adoption) {
+	qcow2Of := func(version byte, size uint64) func(*adoption) {
 		return func(a *adoption) {
 			onCopy(a)
 			a.p.Origins["vda"] = core.Origin{Path: a.path, Format: "qcow2"}
-			must(a.T, os.WriteFile(a.path, append(qcow2.Header{Size: size}.Bytes(), make([]byte, 1<<16)...), 0o600))
+			content := append(qcow2.Header{Size: size}.Bytes(), make([]byte, 1<<16)...)
+			content[7] = version
+			must(a.T, os.WriteFile(a.path, content, 0o600))
 		}
 	}
 	for name, c := range map[string]struct {
@@ -240,8 +242,9 @@ func TestWhichImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
 		"it is of an earlier timeline":  {change: func(a *adoption) { a.last.Generation = 4 }, images: 1},
 		"the guest is on a copy":        {change: onCopy, images: 1},
 		"a namesake of another size":    {change: func(a *adoption) { onCopy(a); must(a.T, os.Truncate(a.path, 1<<20)) }},
-		"qcow2 of the copy's size":      {change: qcow2Of(4096), images: 1},
-		"qcow2 of another size":         {change: qcow2Of(8192)},
+		"qcow2 of the copy's size":      {change: qcow2Of(3, 4096), images: 1},
+		"qcow2 of version 2":            {change: qcow2Of(2, 4096), images: 1},
+		"qcow2 of another size":         {change: qcow2Of(3, 8192)},
 		"the copy is gone":              {change: func(a *adoption) { a.returnTo(a.h.Images.Own + "/g/3/vda.raw") }},
 		"the guest has another image":   {change: func(a *adoption) { a.returnTo("/other") }},
 		"the guest never had this disk": {change: func(a *adoption) { a.last.Disks = nil }},
@@ -264,6 +267,11 @@ func TestWhichImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
 		}, err: virt.ErrClosed.Error()},
 		"its storage is not mounted": {change: func(a *adoption) {
 			a.last.Identities[a.path] = storageid.ID{Name: a.path, File: storageid.Node{Inode: 1}, Mount: a.path + ".d"}
+		}, err: "not mounted"},
+		"the copy's pool is not mounted": {change: func(a *adoption) {
+			last := a.h.Images.Own + "/g/3/vda.raw"
+			a.returnTo(last)
+			a.last.Identities = map[string]storageid.ID{last: {Name: last, File: storageid.Node{Inode: 1}, Mount: a.path + ".d"}}
 		}, err: "not mounted"},
 		"it cannot be examined": {change: func(a *adoption) { onCopy(a); a.origin(a.path + "/below") }, err: "not a directory"},
 	} {
