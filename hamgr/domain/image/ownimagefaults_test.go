@@ -24,7 +24,7 @@ func interceptAlso(call int32, name string, path int) {
 	storageCalls[call] = kind
 }
 
-// faultyWork is prepared anew for each failure. It returns the work, and a check of its result.
+// faultyWork is prepared again for each failure. It returns the work, and a check of its result.
 type faultyWork func(*testing.T) (work func() error, want func())
 
 // failEachCall lets each call with one of the names fail once. The work must report that unless mayIgnore agrees, and
