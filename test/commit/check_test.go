@@ -128,6 +128,32 @@ func TestTwoEmitters(t *testing.T) {
 	w.want(w.check(Options{}), NotOwner)
 }
 
+// A guest in restart mode is taken from a host that still runs. Its output needs no new commit unless it has written.
+func TestRestartGuestIsHeardUntilItsLastCommitExpires(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode                         string
+		committed, restored, emitted float64
+		want                         []Kind
+	}{
+		"within the deadline":      {"restart", 290, 2000, 349, nil},
+		"after the deadline":       {"restart", 290, 2000, 351, []Kind{NotOwner}},
+		"after an earlier commit":  {"restart", 200, 2000, 301, []Kind{NotOwner}},
+		"before the failover":      {"restart", 200, 2000, 299, nil},
+		"beside the restored copy": {"restart", 290, 320, 321, []Kind{NotOwner}},
+		"in another mode":          {"checkpoint", 290, 2000, 301, []Kind{NotOwner}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := &world{t: t}
+			w.order(0, 2, "protected", c.mode, "h1")
+			w.note(c.committed, trace.Event{Node: "h2", Kind: trace.Committed, Generation: 2, Epoch: 6})
+			w.order(300, 3, "recovering", c.mode, "h2")
+			w.note(c.restored, trace.Event{Node: "h2", Kind: trace.Restored, Generation: 2, Epoch: 6})
+			w.emit(c.emitted, c.emitted+0.1, "h1", w.udp(true, "! x"))
+			w.want(w.check(Options{}), c.want...)
+		})
+	}
+}
+
 // TestGuestComesBack: an old stay on a host explains nothing in a new one, nor the other
 // way round.
 func TestGuestComesBack(t *testing.T) {

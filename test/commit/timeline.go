@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/agent/trace"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
@@ -122,6 +123,9 @@ func (t *timeline) tell(host string) *output {
 	for _, e := range moments {
 		switch e.Kind {
 		case trace.Order:
+			if mode == string(core.ModeRestart) && e.Phase == string(core.Recovering) && e.Primary != host {
+				e.Time = t.lastOutput(e)
+			}
 			o.order(host, e)
 			mode = e.Mode
 		case trace.Hold:
@@ -138,6 +142,22 @@ func (t *timeline) tell(host string) *output {
 	o.explain()
 	o.followExemptions(host, t.events)
 	return o
+}
+
+// lastOutput returns until when the old copy of a guest in restart mode may be heard after a failover was ordered.
+// Output that follows no write needs only a recent commit, and the new copy must not run before that has expired.
+func (t *timeline) lastOutput(failover trace.Event) time.Time {
+	until := failover.Time
+	for _, e := range t.events {
+		expires := e.Time.Add(protocol.ConfirmedFor)
+		switch {
+		case e.Kind == trace.Committed && e.Generation < failover.Generation && expires.After(until):
+			until = expires
+		case e.Kind == trace.Restored && e.Time.After(failover.Time):
+			return slices.MinFunc([]time.Time{e.Time, until}, time.Time.Compare)
+		}
+	}
+	return until
 }
 
 func (o *output) last() *stretch { return &o.stretches[len(o.stretches)-1] }
