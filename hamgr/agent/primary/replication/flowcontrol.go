@@ -175,9 +175,9 @@ func (f *flowControl) holds(bytes int, ran time.Duration) bool {
 	if f.outgrowsBudget(bytes, ran, max(transfer, f.took)) { // Even a small checkpoint takes time to commit.
 		return true
 	}
-	// Slices hardly shrink a checkpoint that consists of the writes in flight and their buffers, and pauses of this length
-	// would add up to pacing.MaxDelay. The queue of its disk writes slows such a guest down.
-	if bytes <= 2*f.unsent && f.transferTime(bytes+f.unsent) >= pacing.Adjacent {
+	// Slices hardly shrink a checkpoint that consists of the writes in flight and their buffers, and consecutive pauses of
+	// this length would add up to pacing.MaxDelay. The queue of its disk writes slows such a guest down.
+	if bytes <= 2*f.unsent && min(f.took, f.transferTime(bytes+f.unsent)) >= pacing.Adjacent {
 		return false
 	}
 	if f.full && f.slice == 0 && timeFor(bytes-f.previous, f.plainRate()) > f.safeBurst() {

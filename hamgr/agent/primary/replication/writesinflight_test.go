@@ -115,8 +115,15 @@ func TestGuestIsNotPausedAgainAndAgainForItsWritesInFlight(t *testing.T) {
 }
 
 func TestWritesInFlightExcuseNoOtherCheckpointFromAPause(t *testing.T) {
-	for name, c := range map[string]struct{ bytes, unsent int }{"mostly memory": {200 << 20, 16 << 20}, "a short commit": {16 << 20, 16 << 20}} {
-		if f := (flowControl{slice: minSlice, unsent: c.unsent}); !f.holds(c.bytes, minSlice) {
+	for name, c := range map[string]struct {
+		bytes, unsent int
+		previous      time.Duration
+	}{
+		"mostly memory":            {200 << 20, 16 << 20, pacing.Adjacent},
+		"a short commit":           {16 << 20, 16 << 20, pacing.Adjacent},
+		"a single batch of writes": {64 << 20, 64 << 20, transferTarget},
+	} {
+		if f := (flowControl{slice: minSlice, unsent: c.unsent, took: c.previous}); !f.holds(c.bytes, minSlice) {
 			t.Errorf("%s: got a guest that runs during the commit", name)
 		}
 	}
