@@ -16,7 +16,7 @@ import (
 
 // TestPoorLinkCostsNoReplica changes the link under three guests. On each link, g1 fills 40 MiB of its memory, and a guest
 // in each mode writes to its disk as fast as it can. In the end, the one in buffer mode keeps more writes in flight than its
-// checkpoints can carry.
+// checkpoints can carry. g1 is protected anew on a slower link, because an idle guest cannot notice that its link has changed.
 func TestPoorLinkCostsNoReplica(t *testing.T) {
 	const span = 16 << 20
 	links := []lab.Link{
@@ -65,9 +65,14 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 	}
 
 	stream := diskload.Load{Span: span, Size: 1 << 20, Sequential: true, Depth: 16, Duration: 3 * time.Second}
-	for _, link := range links {
+	for i, link := range links {
 		must(t, b.Host("h1").Shape(link))
 		t.Logf("%+v", link)
+		if i > 0 && link.Mbit < links[i-1].Mbit {
+			wantSameReplica("g1", "a slower link")
+			tell(t, b, "h1", "unprotect", "g1")
+			protectOnH2("g1", core.Buffer)
+		}
 		began := time.Now()
 		for _, path := range []string{"/alloc?mb=40", "/alloc?mb=0"} {
 			_, err := b.Memory(t.Context(), path)
