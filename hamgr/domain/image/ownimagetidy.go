@@ -173,7 +173,7 @@ func AdoptOwn(ctx context.Context, h *virt.Host, p core.Protection, definedByOwn
 			o := Own{Target: target, Path: at.Path, Source: origin.Path, Format: origin.Format}
 			adopt, err := o.adopt(ctx, h, id, p.CopyShared)
 			if adopt && !ranFromIt {
-				adopt, err = o.fitsCopy(ctx, newest.Disks[target], newest.Identities[last])
+				adopt, err = o.fitsCopy(ctx, newest)
 			}
 			if failures = append(failures, err); !adopt {
 				continue
@@ -209,10 +209,10 @@ func (o *Own) adopt(ctx context.Context, h *virt.Host, id storageid.ID, copyShar
 	return err == nil && (copyShared || !o.Shared) && o.Name != "", err
 }
 
-// fitsCopy reports whether an image and a copy exist, and hold disks with the same number of pages. id is the copy's, and
-// zero if it was not recorded.
-func (o *Own) fitsCopy(ctx context.Context, copied Image, id storageid.ID) (bool, error) {
-	if id.Name != "" {
+// fitsCopy reports whether an image exists, and holds a disk with as many pages as the copy that the guest last ran from.
+func (o *Own) fitsCopy(ctx context.Context, newest diskRecord) (bool, error) {
+	copied := newest.Disks[o.Target]
+	if id := newest.Identities[copied.Path]; id.Name != "" {
 		if answer := storageid.Resolve(ctx, id); answer.State == storageid.Unreachable {
 			return false, answer.Err
 		}
@@ -232,6 +232,10 @@ func (o *Own) fitsCopy(ctx context.Context, copied Image, id storageid.ID) (bool
 	return storageid.Once(ctx, storageid.WorkPatience, "read the size of "+o.Path, func() (bool, error) {
 		first, firstErr := pages(Image{Path: o.Path, Format: o.Format})
 		second, secondErr := pages(copied)
+		// Once the guest has left a copy, that is renamed for a resync, or deleted.
+		if left, known := newest.Contents[copied.Path]; known && copied.Format == "raw" && errors.Is(secondErr, os.ErrNotExist) {
+			second, secondErr = (left.Size+page-1)/page, nil
+		}
 		err := errors.Join(firstErr, secondErr)
 		if failed := new(os.PathError); errors.As(err, &failed) && !errors.Is(err, os.ErrNotExist) {
 			return false, err

@@ -232,6 +232,13 @@ func TestWhichImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
 			must(a.T, os.WriteFile(a.path, content, 0o600))
 		}
 	}
+	// A resync renames the copy that a guest has left, and a replica on a third host lets it be deleted.
+	leftCopy := func(format string, size int64) func(*adoption) {
+		return func(a *adoption) {
+			last := a.h.Images.Own + "/g/3/vda." + format
+			a.last = diskRecord{Disks: map[string]Image{"vda": {Path: last, Format: format}}, Contents: map[string]content{last: {Size: size}}}
+		}
+	}
 	for name, c := range map[string]struct {
 		change   func(*adoption)
 		images   int
@@ -246,6 +253,9 @@ func TestWhichImagesOfAnEarlierReleaseAreAdopted(t *testing.T) {
 		"qcow2 of version 2":            {change: qcow2Of(2, 4096), images: 1},
 		"qcow2 of another size":         {change: qcow2Of(3, 8192)},
 		"the copy is gone":              {change: func(a *adoption) { a.returnTo(a.h.Images.Own + "/g/3/vda.raw") }},
+		"the guest has left its copy":   {change: leftCopy("raw", 4096), images: 1},
+		"it has left a larger copy":     {change: leftCopy("raw", 8192)},
+		"it has left an overlay":        {change: leftCopy("qcow2", 4096)},
 		"the guest has another image":   {change: func(a *adoption) { a.returnTo("/other") }},
 		"the guest never had this disk": {change: func(a *adoption) { a.last.Disks = nil }},
 		"it is on the network":          {change: func(a *adoption) { onCopy(a); a.origin(cephA); a.h = withoutLibvirt(a.T, a.h) }},
