@@ -38,6 +38,21 @@ func TestHeaderOfAnotherFormatIsRejected(t *testing.T) {
 	}
 }
 
+func TestSizeIsReadFromAnImageOfAnyVersion(t *testing.T) {
+	image := Header{Size: 1 << 40}.Bytes()
+	image[7] = 2
+	if got, err := ReadSize(bytes.NewReader(image)); got != 1<<40 || err != nil {
+		t.Errorf("got %d and %v, want 1 TiB", got, err)
+	}
+	if _, err := ReadSize(bytes.NewReader(image[:sizeOffset])); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v for a partial header, want EOF", err)
+	}
+	image[0]--
+	if _, err := ReadSize(bytes.NewReader(image)); err == nil {
+		t.Error("got no error for another format")
+	}
+}
+
 func TestOnlyAnImageThatCountsSnapshotsHasThem(t *testing.T) {
 	taken := Header{}.Bytes()
 	taken[63] = 1
