@@ -22,10 +22,10 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 	links := []lab.Link{
 		{Mbit: 1000, RoundTrip: 10 * time.Millisecond, LossPercent: 0.1},
 		{Mbit: 1000, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
-		{Mbit: 100, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
-		{Mbit: 50, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
 		{Mbit: 1000, RoundTrip: 60 * time.Millisecond},
 		{Mbit: 1000, RoundTrip: 120 * time.Millisecond},
+		{Mbit: 100, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
+		{Mbit: 50, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
 	}
 	b := own(t, Options{Hosts: 3, Config: saturatedHosts + "second_path_fallback: false\n"}, 3)
 	must(t, b.StartGuest(t.Context(), "h1", 192))
