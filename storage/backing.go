@@ -15,13 +15,13 @@ import (
 	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
-// maxChain ends a backing chain that contains a cycle. QEMU opens fewer images than that.
-const maxChain = 200
+// MaxChain ends a backing chain that contains a cycle. QEMU opens fewer images than that.
+const MaxChain = 200
 
 // BackingChain returns the backing images of a qcow2 image, from the top. It returns none for any other file, or for a
 // missing one. After an error the chain may be incomplete.
 func BackingChain(path string) (chain []string, err error) {
-	for len(chain) < maxChain {
+	for len(chain) < MaxChain {
 		backing, err := backingOf(path)
 		if isReadFailure(err) {
 			return chain, fmt.Errorf("storage: read the backing file name: %w", err)
@@ -41,6 +41,16 @@ func isReadFailure(err error) bool {
 }
 
 func backingOf(path string) (string, error) {
+	backing, err := BackingPath(path)
+	if backing == "" {
+		return "", err
+	}
+	return filepath.Clean(backing), nil
+}
+
+// BackingPath returns the path that QEMU opens as an image's backing file, or "" if there is none. It is not cleaned,
+// because ".." may follow a symbolic link.
+func BackingPath(path string) (string, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0) // it may be a pipe
 	if err != nil {
 		return "", err
@@ -51,8 +61,8 @@ func backingOf(path string) (string, error) {
 		return "", err
 	}
 	name = strings.TrimPrefix(name, "file:")
-	if !filepath.IsAbs(name) {
-		name = filepath.Join(filepath.Dir(path), name)
+	if dir, _ := filepath.Split(path); !filepath.IsAbs(name) {
+		name = dir + name
 	}
 	return name, nil
 }

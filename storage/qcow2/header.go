@@ -9,6 +9,7 @@ const (
 	magic         = "QFI\xfb"
 	version       = 3
 	headerSize    = 104
+	oldHeaderSize = 72 // that of version 2
 	sizeOffset    = 24
 	refcountOrder = 4          // a reference count has 1<<4 bits
 	backingFormat = 0xe2792aca // the type of the header extension

@@ -18,15 +18,18 @@ func BackingFile(image io.ReaderAt) (string, error) {
 	return string(name), nil
 }
 
-// BackingFormat returns the format of the backing file of a version 3 image. QEMU and this package write it into the
-// first extension of the header.
+// BackingFormat returns the format of an image's backing file. QEMU and this package write it into the first extension
+// of the header.
 func BackingFormat(image io.ReaderAt) (string, error) {
 	b := make([]byte, 104)
 	if _, err := image.ReadAt(b, 0); err != nil {
 		return "", err
 	}
-	extension := make([]byte, 8+maxFormatName)
-	if _, err := image.ReadAt(extension, int64(be.Uint32(b[100:]))); err != nil {
+	extension, offset := make([]byte, 8+maxFormatName), int64(be.Uint32(b[100:]))
+	if be.Uint32(b[4:]) < version {
+		offset = oldHeaderSize
+	}
+	if _, err := image.ReadAt(extension, offset); err != nil {
 		return "", err
 	}
 	length := be.Uint32(extension[4:])

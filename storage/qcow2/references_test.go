@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 )
 
@@ -37,6 +38,7 @@ func TestBackingFormat(t *testing.T) {
 		err    error
 	}{
 		"named":               {change: func(b []byte) []byte { return b }, want: "qcow2"},
+		"version 2":           {change: func(b []byte) []byte { b[7] = 2; return slices.Delete(b, oldHeaderSize, headerSize) }, want: "qcow2"},
 		"another extension":   {change: func(b []byte) []byte { b[headerSize]++; return b }},
 		"too long a name":     {change: func(b []byte) []byte { b[headerSize+7] = maxFormatName + 1; return b }},
 		"a partial extension": {change: func(b []byte) []byte { return b[:headerSize+10] }, err: io.EOF},

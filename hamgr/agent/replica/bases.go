@@ -141,13 +141,21 @@ func (r *replica) noteRefusedBases(err error) {
 		key := refusal{r.hello.UUID, base}
 		if err == nil {
 			r.host.refusedBases.Delete(key)
-		} else if strings.Contains(err.Error(), base.File) {
+		} else if r.namesBase(err, base) {
 			first, _ := r.host.refusedBases.LoadOrStore(key, baseFailure{since: time.Now()})
 			if strings.Contains(err.Error(), "Permission denied") || time.Since(first.(baseFailure).since) >= basePatience {
 				r.host.refusedBases.Store(key, baseFailure{lasting: err})
 			}
 		}
 	}
+}
+
+// namesBase reports whether an error mentions a base or one of its templates.
+func (r *replica) namesBase(err error, base storage.Base) bool {
+	mentions := func(i image.Image) bool { return strings.Contains(err.Error(), i.Path) }
+	top := image.Image{Path: base.File, Format: base.Format}
+	chain, _ := image.WithTemplates(r.ctx, top) // If that fails, only the base itself is known.
+	return mentions(top) || slices.ContainsFunc(chain, mentions)
 }
 
 // liesOn reports whether all of the copy's overlays that the guest still needs are over one of the plan's bases.

@@ -162,10 +162,14 @@ func TestReplicaIsUnusableWhileItsTemplateDiffers(t *testing.T) {
 }
 
 func TestBaseThatQEMUCannotOpenIsLeft(t *testing.T) {
-	for text, want := range map[string]string{"Could not open '%s': Permission denied": "vda.raw", "no memory%.0s": "vda.own.qcow2"} {
+	for text, want := range map[string]string{
+		"Could not open '%[1]s': Permission denied": "vda.raw",
+		"Could not open '%[2]s': Permission denied": "vda.raw",
+		"no memory%.0s%.0s":                         "vda.own.qcow2",
+	} {
 		c := newOwnSite(t)
 		r := c.openSession("b", vda(64, 1), c.move.Moment())
-		r.noteRefusedBases(fmt.Errorf(text, c.aside))
+		r.noteRefusedBases(fmt.Errorf(text, c.aside, c.template))
 		c.endSession(r)
 		if r = c.openSession("c", vda(64, 1), c.move.Moment()); filepath.Base(r.disks.Path(0)) != want {
 			t.Errorf("after %q: got %s, want %s", text, r.disks.Path(0), want)

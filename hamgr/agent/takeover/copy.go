@@ -79,11 +79,11 @@ func (c promotedCopy) attachDisks(ctx context.Context, t guestxml.Tree) error {
 		if !copied {
 			continue
 		}
-		backing := c.backingOf(target)
-		if err := image.FillInode(ctx, &backing); err != nil {
+		backing, err := image.WithTemplates(ctx, c.backingOf(target))
+		if err != nil {
 			return fmt.Errorf("examine the backing image of %s: %w", target, err)
 		}
-		image.SetSource(disk, file, backing)
+		image.SetSource(disk, file, backing...)
 	}
 	return nil
 }

@@ -71,6 +71,6 @@ func copyStorage(disk, from *etree.Element) {
 	image.SetSource(disk, image.Image{
 		Path:   from.SelectElement("source").NotNil().SelectAttrValue("file", ""),
 		Format: from.SelectElement("driver").NotNil().SelectAttrValue("type", ""),
-	}, image.Image{})
+	})
 	guestxml.Put(disk, "backingStore", virt.CopyElement(from.SelectElement("backingStore")))
 }

@@ -30,7 +30,7 @@ func WithImages(xml string, files map[string]string) (string, error) {
 			continue
 		}
 		oldDriver := disk.SelectElement("driver").NotNil().Copy()
-		image.SetSource(disk, image.Image{Path: path, Format: "qcow2"}, image.Image{})
+		image.SetSource(disk, image.Image{Path: path, Format: "qcow2"})
 		driver, preserved := disk.SelectElement("driver"), []string{"discard"}
 		if isDirect(driver) || !isDirect(oldDriver) {
 			preserved = append(preserved, "cache")

@@ -65,7 +65,7 @@ func (g *returnedGuest) inspect() virt.Info {
 func (g *returnedGuest) define(path, format string) {
 	text, tree, err := g.host.ReadDefinition(g.t.Context(), "mover")
 	must(g.t, err)
-	SetSource(tree.Devices("disk")[0], Image{Path: path, Format: format}, Image{})
+	SetSource(tree.Devices("disk")[0], Image{Path: path, Format: format})
 	must(g.t, g.host.Redefine(g.t.Context(), "mover", text, tree.String()))
 }
 

@@ -1,16 +1,20 @@
 package image
 
 import (
+	"context"
 	"path/filepath"
 
 	"github.com/beevik/etree"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // SetSource changes a <disk> element to use the given file, without changing what the guest sees. If the file is an
-// overlay, backing is its backing image.
-func SetSource(disk *etree.Element, file, backing Image) {
+// overlay, backing has the images below it, as WithTemplates returns them.
+func SetSource(disk *etree.Element, file Image, backing ...Image) {
 	guestxml.Put(disk, "source", etree.NewElement("source"))
 	setPath(disk.SelectElement("source"), file.Path, false)
 	guestxml.Put(disk, "backingStore", backingStore(backing))
@@ -30,19 +34,47 @@ func SetSource(disk *etree.Element, file, backing Image) {
 	guestxml.Put(disk, "auth", nil)
 }
 
-// backingStore returns the <backingStore> element for a backing image. libvirt could find the image itself, but
+// WithTemplates returns the backing image of an overlay, followed by its own backing files. The list ends before one
+// that is not a local image of a known format, or that cannot be read now. libvirt then looks for the rest itself.
+func WithTemplates(ctx context.Context, backing Image) ([]Image, error) {
+	if err := FillInode(ctx, &backing); err != nil {
+		return nil, err
+	}
+	chain := []Image{backing}
+	for above := backing; above.Format == "qcow2" && filepath.IsAbs(above.Path) && len(chain) < storage.MaxChain; {
+		path := above.Path
+		below, err := storageid.Call(ctx, "the template of "+path, func() (Image, error) {
+			return asuser.Read(path, templateOf)
+		})
+		if err != nil || below.Path == "" || FillInode(ctx, &below) != nil {
+			break
+		}
+		chain, above = append(chain, below), below
+	}
+	return chain, nil
+}
+
+func templateOf(path string) (template Image, err error) {
+	if template.Path, err = storage.BackingPath(path); template.Path != "" {
+		template.Format, err = storage.BaseFormat(path)
+	}
+	return template, err
+}
+
+// backingStore returns the <backingStore> element for a chain of backing images. libvirt could find them itself, but
 // AppArmor lets QEMU read only the files that the XML lists, and the helper that writes those rules may be unable to
-// read the overlay. libvirt would also take a device for a file. The chain stays open below any format but raw, so that
-// libvirt finds the image's own backing files.
-func backingStore(backing Image) *etree.Element {
-	if backing.Format == "" || !filepath.IsAbs(backing.Path) {
+// read the overlay. libvirt would also take a device for a file. The chain stays open below any format but raw.
+func backingStore(chain []Image) *etree.Element {
+	if len(chain) == 0 || chain[0].Format == "" || !filepath.IsAbs(chain[0].Path) {
 		return nil
 	}
-	e := etree.NewElement("backingStore")
+	e, backing := etree.NewElement("backingStore"), chain[0]
 	e.CreateElement("format").CreateAttr("type", backing.Format)
 	setPath(e.CreateElement("source"), backing.Path, backing.Inode == 0) // FillInode sets it only for regular files.
 	if backing.Format == "raw" {
 		e.CreateElement("backingStore") // An empty element ends the chain.
+	} else if below := backingStore(chain[1:]); below != nil {
+		e.AddChild(below)
 	}
 	return e
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -12,6 +14,8 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
 // TestBackingStore checks that the XML names the backing image, because AppArmor allows only the files that it lists.
@@ -24,9 +28,48 @@ func TestBackingStore(t *testing.T) {
 		{Path: "rbd:pool/image", Format: "raw"}:        "",
 		{}:                                             "",
 	} {
-		if got := guestxml.Text(backingStore(image)); got != want {
+		if got := guestxml.Text(backingStore([]Image{image})); got != want {
 			t.Errorf("%+v: got %s, want %s", image, got, want)
 		}
+	}
+}
+
+func TestDiskListsTheTemplatesOfItsBackingImage(t *testing.T) {
+	dir := t.TempDir()
+	must(t, errors.Join(os.MkdirAll(dir+"/pool/images", 0o700), os.Symlink("pool/images", dir+"/link")))
+	for name, header := range map[string]qcow2.Header{
+		"/raw":           {},
+		"/pool/old":      {BackingFile: dir + "/raw", BackingFormat: "raw"},
+		"/link/relative": {BackingFile: "../old", BackingFormat: "qcow2"},
+		"/old":           {}, // ".." leads here if the link is ignored.
+		"/remote":        {BackingFile: "nbd://127.0.0.1/export", BackingFormat: "raw"},
+		"/loop":          {BackingFile: "loop", BackingFormat: "qcow2"},
+	} {
+		must(t, os.WriteFile(dir+name, append(header.Bytes(), make([]byte, 512)...), 0o600))
+	}
+
+	for top, want := range map[Image][]string{
+		{Path: "/link/relative", Format: "qcow2"}: {"qcow2 /link/relative", "qcow2 /link/../old", "raw /raw"},
+		{Path: "/link/relative", Format: "raw"}:   {"raw /link/relative"}, // A guest can write any header to a raw image.
+		{Path: "/old", Format: "qcow2"}:           {"qcow2 /old"},
+		{Path: "/remote", Format: "qcow2"}:        {"qcow2 /remote"},
+		{Path: "/loop", Format: "qcow2"}:          slices.Repeat([]string{"qcow2 /loop"}, storage.MaxChain),
+	} {
+		top.Path = dir + top.Path
+		chain, err := WithTemplates(t.Context(), top)
+		must(t, err)
+		disk, got := etree.NewElement("disk"), []string(nil)
+		SetSource(disk, Image{Path: dir + "/overlay", Format: "qcow2"}, chain...)
+		for e := disk.SelectElement("backingStore"); e != nil && len(e.Child) > 0; e = e.SelectElement("backingStore") {
+			file := e.SelectElement("source").SelectAttrValue("file", "")
+			got = append(got, e.SelectElement("format").SelectAttrValue("type", "")+" "+strings.TrimPrefix(file, dir))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%+v: got %q, want %q", top, got, want)
+		}
+	}
+	if _, err := WithTemplates(t.Context(), Image{Path: dir + "/missing", Format: "qcow2"}); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v for a missing backing image", err)
 	}
 }
 
@@ -36,7 +79,7 @@ func cacheOf(file Image, cache, io string) string {
 	driver := disk.CreateElement("driver")
 	driver.CreateAttr("cache", cache)
 	driver.CreateAttr("io", io)
-	SetSource(disk, file, Image{})
+	SetSource(disk, file)
 	return driver.SelectAttrValue("cache", "") + " " + driver.SelectAttrValue("io", "")
 }
 

@@ -68,7 +68,7 @@ func ConfirmNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) e
 
 // attach changes a <disk> element to use one of the record's images.
 func (r diskRecord) attach(disk *etree.Element, image Image) error {
-	SetSource(disk, image, Image{})
+	SetSource(disk, image)
 	if filepath.IsAbs(image.Path) {
 		setPath(disk.SelectElement("source"), image.Path, isDevice(image.Path))
 		return nil

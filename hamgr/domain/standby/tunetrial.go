@@ -84,7 +84,7 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 			disk.Remove()
 			continue
 		}
-		image.SetSource(disk, image.Image{Path: emptyDisk, Format: "raw"}, image.Image{})
+		image.SetSource(disk, image.Image{Path: emptyDisk, Format: "raw"})
 		guestxml.Put(disk, "readonly", etree.NewElement("readonly")) // Only read-only disks can share an image.
 	}
 	for _, n := range t.Devices("interface") {

@@ -82,11 +82,11 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 		if !ok {
 			return fmt.Errorf("disk %s of %s has no replica here", disk.Target.Dev, d.Name)
 		}
-		backing := spec.Under[disk.Target.Dev]
-		if err := image.FillInode(ctx, &backing); err != nil {
+		backing, err := image.WithTemplates(ctx, spec.Under[disk.Target.Dev])
+		if err != nil {
 			return err
 		}
-		image.SetSource(e, replica, backing)
+		image.SetSource(e, replica, backing...)
 	}
 	return nil
 }
