@@ -249,6 +249,11 @@ func (n *mergeNote) complete(ctx context.Context, h *virt.Host, now diskState) e
 		if err := n.redefine(ctx, h, Image{Path: path, Format: n.Format}, own.Block); err != nil {
 			return err
 		}
+		if now.source == n.Base {
+			if err := followRenameInAppArmor(ctx, n.UUID, n.Base); err != nil { // The guest can use its open image.
+				h.Log.Warn("AppArmor may prevent a move or a resize until the guest is restarted", "domain", n.Guest, "cause", err)
+			}
+		}
 	}
 	return removeMerged(n.Overlay)
 }
