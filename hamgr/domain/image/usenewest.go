@@ -36,7 +36,13 @@ func UseNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error
 			continue
 		}
 		newest := Image{Path: report.Disks[i].Newest, Format: report.Disks[i].Format}
-		if err := record.attach(disk, newest); err != nil {
+		var backing []Image
+		if h.Images.Owns(newest.Path) {
+			if chain, err := WithTemplates(ctx, newest); err == nil { // The start reports a missing image.
+				backing = chain[1:]
+			}
+		}
+		if err := record.attach(disk, newest, backing...); err != nil {
 			return err
 		}
 	}
@@ -67,8 +73,8 @@ func ConfirmNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) e
 }
 
 // attach changes a <disk> element to use one of the record's images.
-func (r diskRecord) attach(disk *etree.Element, image Image) error {
-	SetSource(disk, image)
+func (r diskRecord) attach(disk *etree.Element, image Image, backing ...Image) error {
+	SetSource(disk, image, backing...)
 	if filepath.IsAbs(image.Path) {
 		setPath(disk.SelectElement("source"), image.Path, isDevice(image.Path))
 		return nil
