@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -15,7 +16,13 @@ func (c *cluster) checkCopies(ctx context.Context, g *guest) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(g.copies.observe(disks.Copies, g.host, g.backup), c.checkPools(g, disks))
+	var detached []string
+	for _, d := range disks.Detached {
+		if d.Host == g.host && !d.Orphaned && len(d.Files) > 0 {
+			detached = append(detached, d.Host+":"+filepath.Dir(d.Files[0]))
+		}
+	}
+	return errors.Join(g.copies.observe(disks.Copies, g.host, g.backup, detached...), c.checkPools(g, disks))
 }
 
 // copyHistory follows a guest's copies in disk_dir, which it names HOST:DIRECTORY.
@@ -37,8 +44,9 @@ func (h *copyHistory) remember(copies []apiv1.DiskCopy) {
 	}
 }
 
-// observe checks the output of hamgr disks for a protected guest.
-func (h *copyHistory) observe(copies []apiv1.DiskCopy, primary, backup string) error {
+// observe checks the output of hamgr disks for a protected guest. withDetached has the copies with a detached disk on the
+// guest's host. Such a copy stays until the guest leaves, also if its other disks have returned to their own images.
+func (h *copyHistory) observe(copies []apiv1.DiskCopy, primary, backup string, withDetached ...string) error {
 	running := slices.IndexFunc(copies, func(c apiv1.DiskCopy) bool {
 		return c.Host == primary && c.Running && c.State == core.CopyUpToDate
 	})
@@ -63,7 +71,7 @@ func (h *copyHistory) observe(copies []apiv1.DiskCopy, primary, backup string) e
 			diverged = append(diverged, name)
 		case c.Compare(copies[running].DiskCopy) > 0:
 			errs = append(errs, fmt.Errorf("the old copy %s counts as newer than the guest's disks", name))
-		case c.Dir != "":
+		case c.Dir != "" && !slices.Contains(withDetached, name):
 			errs = append(errs, fmt.Errorf("the copy %s is left behind (%s, diverged: %t)", name, c.State, c.Diverged))
 		}
 	}

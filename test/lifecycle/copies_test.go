@@ -32,4 +32,6 @@ func TestModelNoticesWrongCopies(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
+	withDetached := stored("h1", core.RolePrimary, core.CopyOutdated, 4)
+	check.Must(t, new(copyHistory).observe([]apiv1.DiskCopy{withDetached, running, replica}, "h1", "h2", "h1:4"))
 }
