@@ -37,7 +37,7 @@ func ColdBoot(ctx context.Context, h *virt.Host, name string) error {
 }
 
 // StartDefined starts a guest that last ran on this host, from its existing definition. If newestDir is not empty, the
-// definition must use a disk in that directory. If libvirt saved the guest's memory when the host shut down, the guest
+// definition must pass checkUsesNewest. If libvirt saved the guest's memory when the host shut down, the guest
 // resumes from it; MakePersistent has removed any older saved memory. Errors: virt.ErrNoDomain, virt.ErrBusy.
 func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) error {
 	info, err := h.Inspect(ctx, name)
@@ -54,7 +54,8 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 	return withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
 }
 
-// checkUsesNewest returns an error unless newestDir is empty or contains one of the guest's disks.
+// checkUsesNewest returns an error unless newestDir is empty, contains one of the guest's disks, or has only disks that
+// were removed from the guest.
 func checkUsesNewest(ctx context.Context, h *virt.Host, guest virt.Info, newestDir string) error {
 	if newestDir == "" {
 		return nil
@@ -64,6 +65,9 @@ func checkUsesNewest(ctx context.Context, h *virt.Host, guest virt.Info, newestD
 		return nil
 	}
 	if err != nil {
+		return err
+	}
+	if keeps, err := image.KeepsLastDisks(ctx, h, resolved, newestDir); keeps || err != nil {
 		return err
 	}
 	return fmt.Errorf("the definition of %s points to outdated disks; its newest disks are in %s: "+

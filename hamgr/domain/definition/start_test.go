@@ -1,12 +1,17 @@
 package definition
 
 import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
 
 func TestMissingMediaUnderAnyName(t *testing.T) {
@@ -61,5 +66,44 @@ func TestFailedStartKeepsMissingMedia(t *testing.T) {
 		if failed := result != nil; (got != nil) != failed || strings.Contains(text, "late.iso") != failed {
 			t.Errorf("after the result %v: got %v and %s", result, got, text)
 		}
+	}
+}
+
+// The guest has run from its own vda, and from a vdb in hamgr's copy.
+func TestGuestStartsWithoutTheLastDiskInItsCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		ranIn   uint64
+		edit    *strings.Replacer
+		refused bool
+	}{
+		"the disk is removed":         {4, strings.NewReplacer(), false},
+		"it has not run since":        {3, strings.NewReplacer(), true},
+		"the other disk is exchanged": {4, strings.NewReplacer("own.raw", "older.raw"), true},
+		"no known disk is left":       {4, strings.NewReplacer("vda", "vdc"), true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, ctx := newRestoreBed(t), t.Context()
+			b.host.Images.Own = filepath.Join(b.dir, "disks")
+			dir, own := filepath.Join(b.host.Images.Own, b.from.Name+"."+b.from.UUID, "3"), filepath.Join(b.dir, "own.raw")
+			must(t, errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(dir+"/vdb.raw", nil, 0o600), os.WriteFile(own, nil, 0o600)))
+			with := func(devices string) string { return strings.Replace(b.xml(b.nvram, devices), "/srv/old.raw", own, 1) }
+			must(t, b.host.Define(ctx, with("<disk type='file'><source file='"+dir+"/vdb.raw'/><target dev='vdb'/></disk>")))
+			must(t, StartDefined(ctx, b.host, b.from.Name, dir))
+			_, err := image.CheckNewest(ctx, b.host, b.from.Name, image.LastRun{Host: "h1", UUID: b.from.UUID, Generation: c.ranIn}, "h1", false)
+			must(t, errors.Join(err, b.host.Destroy(ctx, b.from.Name), b.host.Define(ctx, c.edit.Replace(with("")))))
+			records, _ := filepath.Glob(fmt.Sprintf("%s/*/%x", b.host.Images.Own, sha256.Sum256([]byte(b.from.Name))))
+			for _, path := range records { // libvirt's test driver has no QEMU whose run could be recorded.
+				text, err := os.ReadFile(path)
+				must(t, errors.Join(err, os.WriteFile(path, bytes.Replace(text, []byte(`"run":""`), []byte(`"run":"1"`), 1), 0o600)))
+			}
+
+			err = StartDefined(ctx, b.host, b.from.Name, dir)
+			if err == nil {
+				must(t, b.host.Destroy(ctx, b.from.Name))
+			}
+			if (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "outdated disks") {
+				t.Errorf("got %v, want a refusal: %t", err, c.refused)
+			}
+		})
 	}
 }

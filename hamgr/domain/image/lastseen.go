@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -29,7 +31,7 @@ func LastSeen(ctx context.Context, h *virt.Host, name string) (images map[string
 // was made. That happens after virsh blockcopy, and the copy is outdated from then on.
 func HasLeft(diskDir, name string, generation uint64, files []string) (bool, error) {
 	r, err := loadRecord(recordPathIn(diskDir, name))
-	if err != nil || r.Run == "" || r.Generation <= generation {
+	if err != nil || !r.ranAfter(generation) {
 		return false, err
 	}
 	for _, image := range r.Disks {
@@ -40,3 +42,26 @@ func HasLeft(diskDir, name string, generation uint64, files []string) (bool, err
 	}
 	return true, nil
 }
+
+// KeepsLastDisks reports whether a definition has some of the disks that the guest has run from since the copy in dir was
+// made, each with the same image. The others may have been removed, such as the last one that was still in that copy.
+func KeepsLastDisks(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, dir string) (keeps bool, err error) {
+	r, err := loadRecord(recordPath(h, d.Name))
+	if err != nil || !r.ranAfter(virt.GenerationOf(h.Images.Own, dir+"/disk")) {
+		return false, err
+	}
+	if err := r.resolve(ctx, h); err != nil {
+		return false, err
+	}
+	for target, now := range writableImages(d) {
+		if last, known := r.Disks[target]; known {
+			if keeps = SameImage(now.Path, last.Path); !keeps {
+				break
+			}
+		}
+	}
+	return keeps, nil
+}
+
+// ranAfter reports whether the guest has run from the record's disks after a generation.
+func (r diskRecord) ranAfter(generation uint64) bool { return r.Run != "" && r.Generation > generation }
