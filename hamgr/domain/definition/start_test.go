@@ -80,6 +80,8 @@ func TestGuestStartsWithoutTheLastDiskInItsCopy(t *testing.T) {
 		"it has not run since":        {3, strings.NewReplacer(), true},
 		"the other disk is exchanged": {4, strings.NewReplacer("own.raw", "older.raw"), true},
 		"no known disk is left":       {4, strings.NewReplacer("vda", "vdc"), true},
+		"its old image has a new name": {4, strings.NewReplacer("</devices>",
+			"<disk type='file'><source file='/srv/old.raw'/><target dev='vdc'/></disk></devices>"), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, ctx := newRestoreBed(t), t.Context()

@@ -43,8 +43,8 @@ func HasLeft(diskDir, name string, generation uint64, files []string) (bool, err
 	return true, nil
 }
 
-// KeepsLastDisks reports whether a definition has some of the disks that the guest has run from since the copy in dir was
-// made, each with the same image. The others may have been removed, such as the last one that was still in that copy.
+// KeepsLastDisks reports whether a definition has only disks that the guest has run from since the copy in dir was made.
+// Others may have been removed, such as the last one that was still in that copy.
 func KeepsLastDisks(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, dir string) (keeps bool, err error) {
 	r, err := loadRecord(recordPath(h, d.Name))
 	if err != nil || !r.ranAfter(virt.GenerationOf(h.Images.Own, dir+"/disk")) {
@@ -54,10 +54,9 @@ func KeepsLastDisks(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, dir
 		return false, err
 	}
 	for target, now := range writableImages(d) {
-		if last, known := r.Disks[target]; known {
-			if keeps = SameImage(now.Path, last.Path); !keeps {
-				break
-			}
+		// An image under a new target may be an outdated one of the disk that seems to have been removed.
+		if keeps = SameImage(now.Path, r.Disks[target].Path); !keeps {
+			break
 		}
 	}
 	return keeps, nil
