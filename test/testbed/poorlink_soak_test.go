@@ -16,7 +16,7 @@ import (
 
 // TestPoorLinkCostsNoReplica changes the link under three guests. On each link, g1 fills 40 MiB of its memory, and a guest
 // in each mode writes to its disk as fast as it can. In the end, the one in buffer mode keeps more writes in flight than its
-// checkpoints can carry. g1 is protected anew on a slower link, because an idle guest cannot notice that its link has changed.
+// checkpoints can carry. g1 gets a new session on a slower link, because an idle session cannot measure the change.
 func TestPoorLinkCostsNoReplica(t *testing.T) {
 	const span = 16 << 20
 	links := []lab.Link{
