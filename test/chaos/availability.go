@@ -13,7 +13,8 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// guestBoot is the longest time that an emulated guest may take to boot. Silence beyond that counts as an outage.
+// guestBoot is the longest time that an emulated guest may take to boot. Silence beyond that counts as an outage. The
+// time in which its vCPU waits for a core is added, up to the same amount, because the lab's other guests keep running.
 const guestBoot = 45 * time.Second
 
 // slowdown returns the factor for all limits. UML hosts are configured with four times the default timeouts.
@@ -106,22 +107,23 @@ func (f *fate) boots(from time.Time) (periods []period) {
 	if !f.bootedByFault {
 		return nil
 	}
-	add := func(start time.Time) {
-		end := start.Add(guestBoot)
+	add := func(host string, start time.Time) {
+		end := start.Add(2 * guestBoot)
 		answered := func(x load.Exchange) bool { return x.Err == nil && x.Got.After(start) }
 		if i := slices.IndexFunc(f.asks, answered); i >= 0 {
 			end = earlier(end, f.asks[i].Got)
 		}
+		end = earlier(end, start.Add(guestBoot+f.evidence.Waited(host, start, end)))
 		periods = append(periods, period{start, end})
 	}
 	for _, s := range f.story {
 		if s.Phase == core.Solo && s.Time.After(from) {
-			add(s.Time)
+			add(s.Primary, s.Time)
 		}
 	}
 	for _, d := range f.faults {
 		if mayEnd(d.fault, catalogue.EndsMemory) {
-			add(d.Until)
+			add(d.Host, d.Until)
 		}
 	}
 	return periods

@@ -74,6 +74,32 @@ func TestCheckAvailability(t *testing.T) {
 	}
 }
 
+// The primary loses power, and the guest starts to boot on h2 after 5 s.
+func TestBootIsExtendedOnlyByWaitsForACore(t *testing.T) {
+	for name, c := range map[string]struct {
+		host              string // where the vCPU waits
+		percent, answered int
+		counted           float64
+	}{
+		"the guest is starved":          {"h2", 60, 85_000, 5000},
+		"the guest is idle or blocked":  {"h2", 0, 85_000, 40_000},
+		"it waits for a tenth":          {"h2", 10, 85_000, 32_000},
+		"another copy is starved":       {"h1", 60, 85_000, 40_000},
+		"it takes over twice the limit": {"h2", 90, 125_000, 35_000},
+	} {
+		f := fate{asks: []load.Exchange{udp(0, c.answered)}, watchedUntil: at(200_000), bootedByFault: true}
+		f.story = []standing{{at(-1000), "h1", "h2", core.Protected, 2}, {at(5000), "h2", "", core.Solo, 3}}
+		for ms := 0; ms <= 200_000; ms += 1000 {
+			waited := time.Duration(ms*c.percent/100) * time.Millisecond
+			f.evidence.Samples = append(f.evidence.Samples, slowguest.Sample{Time: at(ms), Host: c.host, Thread: "1", Waited: waited})
+		}
+		f.checkAvailability(core.ModeRestart, []done{did(t, "power-off", "h1", 0, 10_000)}, at(0), 1)
+		if f.SilenceMS != c.counted || f.bad() != (c.counted > 5000) {
+			t.Errorf("%s: %v ms count, with the verdict %q; want %v ms", name, f.SilenceMS, f.end(), c.counted)
+		}
+	}
+}
+
 // The primary loses power, the guest's vCPU waits for a core 80% of the time, and the limit is 3 s.
 func TestStarvedGuestDoesNotExcuseSlowHamgr(t *testing.T) {
 	const ethernet = "525400000002" + "525400000001"

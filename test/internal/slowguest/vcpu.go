@@ -26,6 +26,12 @@ type Sample struct {
 	User   time.Duration // running in user mode
 }
 
+// Waited returns how long the guest's vCPU on a host has waited for a core within a period.
+func (e Evidence) Waited(host string, from, until time.Time) time.Duration {
+	waited, _ := usage(e.Samples, host, from, until)
+	return waited
+}
+
 // usage returns by how much the totals on a host have grown between the samples within a period.
 func usage(samples []Sample, host string, from, until time.Time) (waited, user time.Duration) {
 	var last Sample
