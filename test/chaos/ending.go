@@ -98,9 +98,13 @@ func (i *injector) grant(ctx context.Context, d *done, id string) {
 	})
 }
 
+// longestAction is how long the shell of a fault may take before it starts to undo it. Planned work first makes its
+// plan, and then waits for up to a minute.
+const longestAction = time.Minute + extra
+
 // undoneThere waits for the shell that was left on the host.
 func (i *injector) undoneThere(ctx context.Context, d *done, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, extra)
+	ctx, cancel := context.WithTimeout(ctx, longestAction+extra)
 	defer cancel()
 	said := ""
 	for {
