@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -98,13 +99,16 @@ func (i *injector) grant(ctx context.Context, d *done, id string) {
 	})
 }
 
-// longestAction is how long the shell of a fault may take before it starts to undo it. Planned work first makes its
-// plan, and then waits for up to a minute.
-const longestAction = time.Minute + extra
+// plannedWorkLimit is how long a drain or a balance may take: it makes its plan, and then waits for up to a minute.
+const plannedWorkLimit = extra + time.Minute
 
 // undoneThere waits for the shell that was left on the host.
 func (i *injector) undoneThere(ctx context.Context, d *done, id string) error {
-	ctx, cancel := context.WithTimeout(ctx, longestAction+extra)
+	limit := extra
+	if slices.Contains(plannedWork, d.Fault) {
+		limit += plannedWorkLimit
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	said := ""
 	for {
