@@ -24,17 +24,12 @@ func (a *app) setAddress() *cobra.Command {
 	var token string
 	c := &cobra.Command{
 		Use: "set-address [address]", Short: "Change this host's address in the cluster", Args: cobra.MaximumNArgs(1),
-		Long: `Change this host's address in the cluster, after it was renumbered or moved to another network. hamgr
-obtains a new certificate and restarts. The guests keep running.
+		Long: `Change this host's address in the cluster, by default to that of the interface that had the old one.
+hamgr obtains a new certificate and restarts, while the guests keep running.
 
-If you omit the address, hamgr uses the current address of the interface that had the old one.
-
-If all hosts were renumbered, run the command on one host at a time. Until then, hamgr keeps the old addresses working
-for its own traffic.
-
-A host that is not a manager needs --token. To get a token, run hamgr token create with this host's name on a manager.`,
+If all hosts were renumbered, run this on one at a time. Until then, hamgr keeps the old addresses working for its own
+traffic. A host that is not a manager needs a --token for its name.`,
 		Example: `  hamgr node set-address
-  hamgr node set-address 192.168.7.1
   hamgr node set-address --token 10.0.0.1:7400/h4/3b7c.../WX5T...`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()

@@ -29,16 +29,12 @@ func (a *app) chaos() *cobra.Command {
 	c := &cobra.Command{
 		Use: "chaos <guest>...", Short: "Test failover by injecting host failures",
 		Args: cobra.MinimumNArgs(1),
-		Long: `Inject failures into the hosts of protected guests, one at a time, while a client continuously sends
-requests to the guests and records lost requests and connections. Without --yes, the command only shows its plan.
+		Long: `Inject failures into the hosts of the named guests, one at a time, while a client records lost requests
+and connections. Run it as root on a host that can reach the guests' network.
 
-Only the guests that you name are put at risk. Failures that affect a whole host are skipped if the host has any other
-guest or replica. hamgr waits for the cluster to become healthy before each failure. Each host reverts its injected
-failure automatically, even if this command is interrupted.
-
-Run the command as root on a cluster host that can reach the guests' network.`,
+Failures of a whole host are skipped if it has any other guest or replica. Each failure waits for a healthy cluster, and
+is reverted even if you interrupt the command.`,
 		Example: `  hamgr chaos web1
-  hamgr chaos web1 --yes --for 10m
   hamgr chaos web1 db1 --yes --probe web1=http://10.0.0.5/ \
     --probe db1=tcp://10.0.0.6:5432`,
 		ValidArgsFunction: a.CompleteProtected,

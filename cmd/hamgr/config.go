@@ -15,11 +15,9 @@ func (a *app) config() *cobra.Command {
 	var path string
 	show := &cobra.Command{
 		Use: "show", Short: "Print this host's effective configuration", Args: cobra.NoArgs,
-		Long: `Print this host's effective configuration: the defaults, combined with the settings received from the
-cluster and with the configuration file. The daemon uses older settings until you reload or restart it.
-
-URLs are shown without their credentials, path and query, because these often contain secrets.`,
-		Example:     "  hamgr config show\n  hamgr config show -o json",
+		Long: `Print the defaults, combined with the cluster's settings and the configuration file. The daemon uses
+older settings until you reload or restart it. URLs are shown without credentials, path and query.`,
+		Example:     "  hamgr config show",
 		Annotations: map[string]string{"yaml": "yes"},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("url") {

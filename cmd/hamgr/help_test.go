@@ -21,7 +21,7 @@ func TestHelpStartsWithTheFirstSteps(t *testing.T) {
 	got := strings.Join(strings.Fields(names), " ")
 	for _, want := range []string{
 		"Getting started: check cluster join tune protect status Guests: start",
-		"serve witness Additional Commands: completion help version Flags:",
+		"serve witness mode Telecom: scale monitor Additional Commands: completion help version Flags:",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got\n%s\nwant the commands %q", &out, want)

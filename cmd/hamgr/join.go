@@ -21,8 +21,8 @@ func (a *app) cluster() *cobra.Command {
 	var hosts int
 	begin := &cobra.Command{
 		Use: "init", Short: "Create a cluster with this host as its first node", Args: cobra.NoArgs,
-		Long: `Create the cluster's certificate authority (CA) and this host's certificate, and start the service. The command prints
-a join command to run on the other hosts. With -o json, no token is created unless you pass --hosts.`,
+		Long: `Create the cluster's certificate authority (CA), start the service, and print a join command for the
+other hosts. With -o json, no token is created unless you pass --hosts.`,
 		Example: "  hamgr cluster init\n  hamgr cluster init --addr 10.0.0.1 --hosts 4",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			cfg, err := l.Configuration()
@@ -102,12 +102,10 @@ func (a *app) recoverCluster() *cobra.Command {
 	var q apiv1.RecoverRequest
 	c := &cobra.Command{
 		Use: "recover", Short: "Recover a cluster that has permanently lost its quorum", Args: cobra.NoArgs,
-		Long: `Force the cluster to continue without managers that are permanently lost.
-Run this on a surviving manager. Name every host that is down. Those hosts must
-be powered off, and must never start again with their old data, because that would cause a split brain.
+		Long: `Continue without managers that are permanently lost. Run this on a surviving manager, and name every host
+that is down. Power those hosts off, and never start them with their old data, which would cause a split brain.
 
-Guests that have a replica on a remaining host fail over to it. Keep hamgr running on the remaining hosts, because
-stopping it discards their replicas.`,
+Guests fail over to the remaining hosts. Keep hamgr running there, because stopping it discards their replicas.`,
 		Example: "  hamgr cluster recover --without h1,h3",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := command.Confirm(cmd, "The named hosts must never start again with their old data."); err != nil {

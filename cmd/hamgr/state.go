@@ -28,12 +28,12 @@ func (a *app) saveState() *cobra.Command {
 	var dir, path string
 	c := &cobra.Command{
 		Use: "save <file>", Short: "Save the cluster state to a file", Args: cobra.ExactArgs(1),
-		Long: `Save the current cluster state to a file, or to standard output if the file is "-". Only the owner can read
-the file, because it contains guest definitions, including their secrets.
+		Long: `Save the cluster state to a file (- for standard output). It contains guest definitions with their
+secrets, so only its owner can read it.
 
-If most managers have lost their Raft logs, stop hamgr on one that still has its log, and use --data to read the
-state from its data directory. If hosts are permanently lost, keep hamgr running and use hamgr cluster recover.`,
-		Example: "  hamgr state save /var/backups/hamgr.json\n  hamgr state save - | gpg -e -r ops > hamgr.json.gpg\n  hamgr state save --data /var/lib/hamgr hamgr.json",
+If most managers have lost their Raft logs, stop hamgr on one that has its log, and use --data. If hosts are permanently
+lost, keep hamgr running and use hamgr cluster recover.`,
+		Example: "  hamgr state save /var/backups/hamgr.json\n  hamgr state save - | gpg -e -r ops > hamgr.json.gpg",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			get := a.agreed
 			if dir != "" {
@@ -91,16 +91,13 @@ func (a *app) restoreState() *cobra.Command {
 	var q apiv1.RestoreRequest
 	c := &cobra.Command{
 		Use: "restore <file>", Short: "Restore protection policies from a saved state", Args: cobra.ExactArgs(1),
-		Long: `Restore the protection policies from a file written by hamgr state save, or from standard input if the file
-is "-". Use this when the managers' disks have been lost.
+		Long: `Restore the protection policies from hamgr state save (- for standard input), after the managers' disks
+are lost. First stop hamgr on all nodes, remove data_dir/raft on each, and start hamgr again. Meanwhile, the guests'
+outgoing packets are held.
 
-First stop hamgr on all nodes, remove data_dir/raft on each, and start hamgr again. The guests keep running meanwhile,
-but the outgoing packets of protected guests are held. Then run this command. List any permanently lost nodes with
---without.
-
-The file does not have to be recent, because hamgr asks the hosts where each guest is now. A guest is protected again if
-it is running and cannot have been failed over to another host. All other guests are reported and left untouched.`,
-		Example: "  hamgr state restore /var/backups/hamgr.json\n  hamgr state restore hamgr.json --without h3",
+The file may be old, because hamgr asks the hosts where each guest is. A guest is protected again if it runs and cannot
+have failed over. Others are only reported.`,
+		Example: "  hamgr state restore /var/backups/hamgr.json",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if q.File, err = readState(cmd.InOrStdin(), args[0]); err != nil {
 				return err

@@ -12,10 +12,8 @@ import (
 func (a *app) token() *cobra.Command {
 	return command.Group(&cobra.Command{
 		Use: "token", Short: "Manage the tokens with which nodes join the cluster",
-		Long: `Manage join tokens. A host that joins has full control of the cluster, so treat a token like a root
-password.
-
-Each manager stores the tokens that were created on it. They become invalid when the host stops being a manager.`,
+		Long: `Manage join tokens. Treat them like root passwords, because a host that joins controls the cluster. A
+token is stored on the manager that created it, and is valid only while that host is a manager.`,
 	}, a.createToken(), a.listTokens(), a.revokeTokens())
 }
 

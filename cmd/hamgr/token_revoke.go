@@ -18,9 +18,9 @@ func (a *app) revokeTokens() *cobra.Command {
 	var all bool
 	c := &cobra.Command{
 		Use: "revoke [<token>...]", Short: "Revoke join tokens that were created on this host",
-		Long: `Revoke join tokens. Name each one by its ID from hamgr token list, by the node that it invites, or by the
-token itself. Nodes that have already joined are not affected.`,
-		Example: "  hamgr token revoke 3f9c2a71b0de\n  hamgr token revoke h4\n  hamgr token revoke --all",
+		Long: `Revoke join tokens by ID, by the node that they invite, or by the token itself. Nodes that have joined
+are not affected.`,
+		Example: "  hamgr token revoke 3f9c2a71b0de",
 		Args: func(_ *cobra.Command, args []string) error {
 			if all == (len(args) > 0) { // both or neither
 				return errors.New("name the tokens to revoke, or pass --all")

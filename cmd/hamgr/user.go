@@ -75,9 +75,8 @@ func (a *app) createUser() *cobra.Command {
 	var ttl time.Duration
 	c := &cobra.Command{
 		Use: "create <user>", Short: "Create or renew a user's client certificate", Args: cobra.ExactArgs(1),
-		Long: `Create a client certificate for a remote user. The file includes the private key, so anybody who has it can act as
-that user. To renew a certificate or replace a lost one, create the user again. That revokes the old certificate, and
-keeps the role unless you pass --role.
+		Long: `Create a remote user's client certificate. The file includes the private key, so keep it secret. Creating
+a user again revokes the old certificate, and keeps the role unless you pass --role.
 
   viewer    has read-only access to status, events and metrics
   operator  can also protect, change, move, stop and reboot guests, use their consoles, and drain hosts

@@ -18,13 +18,10 @@ func (a *App) dashboard() *cobra.Command {
 	var onNetwork, noBrowser bool
 	c := &cobra.Command{
 		Use: "dashboard", Short: "Open the web dashboard", Args: cobra.NoArgs,
-		Long: `Serve the web dashboard and open it in a browser. Press Ctrl-C to stop.
+		Long: `Serve the web dashboard and open it in a browser, until you press Ctrl-C. From another machine, forward
+the port with ssh -L, or run hamgr-client dashboard. With --url, it switches hosts if one fails.
 
-By default the dashboard accepts connections from this machine only. To use it from another machine, forward the port
-with ssh -L, or run hamgr-client dashboard on that machine. With --url, the dashboard switches to another host if the
-current one fails.
-
-The printed URL contains an access key. Anyone who has the key can act with your permissions, up to the operator role.`,
+The printed URL contains an access key, which grants your permissions, up to the operator role.`,
 		Example: "  hamgr dashboard\n  hamgr dashboard --listen 127.0.0.1:8000 --no-browser",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			a.OnStale = nil // The dashboard shows this warning itself.

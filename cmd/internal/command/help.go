@@ -14,13 +14,14 @@ import (
 // tasks lists the commands of all programs, in the order of the help text.
 var tasks = []struct{ title, commands string }{
 	{"Getting started", "check cluster join tune protect status"},
-	{"Guests", "start stop reboot console move grow solo mode apply unprotect"},
+	{"Guests", "start stop reboot console move grow solo apply unprotect"},
 	{"Backups", "backup restore rollback"},
 	{"Maintenance", "drain undrain balance node config"},
 	{"Diagnosis", "explain events alarm trace dashboard support-bundle"},
 	{"Testing", "rehearse verify chaos"},
 	{"Recovery", "disks failover release state"},
-	{"Advanced", "manager token user monitor scale serve witness"},
+	{"Advanced", "manager token user serve witness mode"},
+	{"Telecom", "scale monitor"},
 }
 
 // groupByTask sorts root's commands into the tasks. Adding a command restores the alphabetical order.

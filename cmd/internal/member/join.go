@@ -20,9 +20,7 @@ func Join(a *command.App, onlyWitness bool) *cobra.Command {
 	c := &cobra.Command{
 		Use: "join <token>", Short: "Join this machine to a cluster", Args: cobra.ExactArgs(1),
 		Long: `Join a cluster with a token from hamgr cluster init or hamgr token create, and start the service. Pass -
-to read the token from standard input, which keeps it out of the process list and the shell's history.
-
-A witness is a machine without guests. It provides the third vote in a cluster of two hosts.`,
+to read the token from standard input, which keeps it out of the process list and the shell's history.`,
 		Example: "  hamgr join 10.0.0.1:7400/h2/3b7c.../WX5T...\n  hamgr join - < token.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			cfg, err := l.Configuration()

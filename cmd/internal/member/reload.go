@@ -20,12 +20,10 @@ const reloadTimeout = 30 * time.Second
 func Reload(a *command.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "reload", Short: "Apply changes to this node's configuration file", Args: cobra.NoArgs,
-		Long: `Make the daemon read its configuration file again. Guests stay where they are, and keep their replicas.
-The command lists the settings that it has applied, and those that need a restart of hamgr. If the file is invalid, the
-command fails and nothing changes. With -o json, it then prints an error whose detail is invalid-config.
-
-"systemctl reload hamgr" runs this command, and writes its output to the journal.`,
-		Example: "  hamgr config reload\n  hamgr config reload -o json",
+		Long: `Make the daemon read its configuration file again, as "systemctl reload hamgr" does, and list the
+settings that need a restart. Guests keep their replicas. An invalid file changes nothing; with -o json, the error's
+detail is invalid-config.`,
+		Example: "  hamgr config reload",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), reloadTimeout)
 			defer cancel()

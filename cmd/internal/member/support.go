@@ -21,14 +21,13 @@ func SupportBundle(a *command.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "support-bundle [<file>]", Short: "Collect diagnostic data for a bug report",
 		Args: cobra.MaximumNArgs(1),
-		Long: `Write an archive with this node's version, configuration, log, metrics and stack traces, and with the
-cluster's status and events. It also works while the daemon is down. Run it as root on each node that is involved.
+		Long: `Write this node's configuration, log, metrics and stack traces, and the cluster's status and events, to a
+file (default hamgr-support-NODE-TIME.tar.gz, or - for standard output). Run it as root on each affected node, even if
+its daemon is down.
 
-The archive contains no keys, join tokens, passwords, guest definitions or guest data, and URLs are reduced to their
-host. It does contain the names and addresses of nodes, guests and users, so review it before you publish it.
-
-The default file is hamgr-support-NODE-TIME.tar.gz. Pass - to write to standard output.`,
-		Example: "  hamgr support-bundle\n  hamgr support-bundle /tmp/h1.tar.gz --since 72h",
+The archive has no keys, tokens, passwords, guest definitions or guest data. It does have names and addresses, so review
+it before you publish it.`,
+		Example: "  hamgr support-bundle",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if since < time.Second {
 				return apiv1.Failure(apiv1.CodeBadRequest, "use a duration such as 24h",

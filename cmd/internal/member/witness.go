@@ -23,12 +23,9 @@ func Witness(a *command.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "witness", Short: "Run this node as a witness, which votes but runs no guests",
 		Args: cobra.NoArgs,
-		Long: `Run this node as a witness, which provides the third vote in a cluster of two hosts. Without a third
-vote, guests cannot fail over when one of the two hosts fails. A witness runs no guests or replicas, and does not need
-KVM.
-
-The machine must join the cluster first. Run hamgr token create NAME --witness on a manager, and then
-run the printed command here.`,
+		Long: `Provide the third vote that a cluster of two hosts needs for a failover. A witness runs no guests or
+replicas, and needs no KVM. To join first, run hamgr token create NAME --witness on a manager, and the printed command
+here.`,
 		Example: "  hamgr witness",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			load := func(path string) (config.Config, error) {

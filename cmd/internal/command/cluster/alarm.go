@@ -15,17 +15,16 @@ func (a *app) alarm() *cobra.Command {
 		Use: "alarm", Short: "List active alarms and test their receivers",
 	}, &cobra.Command{
 		Use: "list", Short: "List the active alarms", Args: cobra.NoArgs,
-		Example: "  hamgr alarm list\n  hamgr alarm list -o json",
+		Example: "  hamgr alarm list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return command.Show(cmd.Context(), a.App, "/v1/alarms", alarmTable)
 		},
 	}, &cobra.Command{
 		Use: "test", Short: "Send a test alarm to every receiver", Args: cobra.NoArgs,
-		Long: `Send a test alarm of type hamgr.test from every manager to each of its receivers, and show the results.
+		Long: `Send an alarm of type hamgr.test from every manager to each of its receivers.
 
-Any manager may become the leader, so the test fails if a manager lacks a receiver that another manager has. A
-successful test clears the delivery failures that hamgr status reports. A syslog server at a udp:// URL never
-responds, so check its log.`,
+Any manager may become the leader, so the test fails if one lacks a receiver that another has. Success clears the
+delivery failures in hamgr status. A udp:// syslog server never responds, so check its log.`,
 		Example: "  hamgr alarm test",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.testAlarms(cmd) },
 	})

@@ -13,17 +13,15 @@ import (
 func (a *app) manager() *cobra.Command {
 	return command.Group(&cobra.Command{
 		Use: "manager", Short: "List and change the cluster's voting members",
-		Long: `Managers are the nodes that vote on which host runs each guest. A majority of them (a quorum) must be
-available. Three managers tolerate one failure, and five tolerate two.
+		Long: `Managers vote on which host runs each guest. A majority (a quorum) must be available: three tolerate one
+failure, and five tolerate two.
 
-By default the cluster selects its managers automatically: the first three hosts, or five once there are seven hosts. It
-replaces a manager that is drained or has been unreachable for a minute, if another host is available.
-
-Adding or removing a manager by hand turns automatic selection off. It is also off in clusters that list managers in their
-configuration. hamgr manager list shows whether it is on, and hamgr manager auto turns it on.`,
+By default the cluster selects the first three hosts, or five once there are seven. It replaces a manager that is
+drained or unreachable for a minute, if another host is available. Adding or removing one by hand, or listing managers
+in the configuration, turns this off.`,
 	}, &cobra.Command{
 		Use: "list", Short: "List the managers", Args: cobra.NoArgs,
-		Example: "  hamgr manager list\n  hamgr manager list -o json",
+		Example: "  hamgr manager list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := a.Client().Managers(cmd.Context())
 			if err != nil {
@@ -44,8 +42,7 @@ transfers leadership first. A majority of the remaining managers must be up.`,
 func (a *app) chooseManagers() *cobra.Command {
 	return &cobra.Command{
 		Use: "auto", Short: "Select managers automatically", Args: cobra.NoArgs, Example: "  hamgr manager auto",
-		Long: `Let the cluster select its managers automatically: the first three hosts, or five once there are seven
-hosts. Current managers keep their role as long as they are reachable and not drained.`,
+		Long: `Select managers automatically again. Current managers stay while they are reachable and not drained.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := a.Client().ChooseManagers(cmd.Context())
 			if err != nil {

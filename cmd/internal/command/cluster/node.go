@@ -35,11 +35,12 @@ func (a *app) removeNode() *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
-		Long: `Permanently remove a node from the cluster and revoke its certificate. Use this to retire a host, or to
-lock out one that was stolen.
+		Long: `Remove a retired, dead or stolen node, and revoke its certificate. It must have no protected guests or
+replicas: drain it first, or see "Replace a host" in docs/recipes.md. The command warns about guests that name the node
+with --prefer or --backup.
 
-Drain the node first, so that it has no protected guests or replicas. If it is a manager, also run
-hamgr manager remove. The command first warns about each guest that names the node with --prefer or --backup.`,
+A manager that is down loses its vote, if managers are selected automatically. Any other manager needs hamgr manager
+remove first; hamgr manager auto then restores automatic selection.`,
 		Example: "  hamgr drain h4\n  hamgr node remove h4", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := a.warnAboutRules(cmd.Context(), args[0])

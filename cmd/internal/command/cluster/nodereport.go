@@ -16,11 +16,9 @@ func (a *app) reportNode() *cobra.Command {
 	var failing, recovered bool
 	c := &cobra.Command{
 		Use: "report <host>", Short: "Report that a host is failing or has recovered", Args: cobra.ExactArgs(1),
-		Long: `Report that a host is failing or has recovered. Use this in scripts and monitors that detect a fault
-before the host's heartbeats stop. The host_events setting selects the action for each type of event. By default, hamgr
-sends an alarm and records the report in hamgr events.
-
-This is the only command that a user with the monitor role may run.`,
+		Long: `Report that a host is failing or has recovered, from a monitor that detects a fault before the heartbeats
+stop. The host_events setting selects the action, by default an alarm and an event. The monitor role may run only this
+command.`,
 		Example: `  hamgr node report h2 --failing --cause "fan 3 has stopped"
   hamgr node report h2 --recovered`,
 		ValidArgsFunction: a.CompleteNodes,

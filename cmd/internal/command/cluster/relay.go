@@ -22,9 +22,8 @@ func (a *app) relayEvents() *cobra.Command {
 	var listen string
 	c := &cobra.Command{
 		Use: "relay", Short: "Forward events from monitors that have no client certificate", Args: cobra.NoArgs,
-		Long: `Accept events over plain HTTP from monitors on this machine, such as those of OPNFV Doctor, and forward
-them to the cluster. Configure the printed URL as their inspector. The monitors must run as root or as the same user as
-this command. Press Ctrl-C to stop.`,
+		Long: `Forward events over plain HTTP from local monitors, such as OPNFV Doctor's, until you press Ctrl-C.
+Configure the printed URL as their inspector. They must run as root or as your user.`,
 		Example: "  hamgr-client monitor relay",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ln, err := command.ListenLocal(listen, defaultRelayAddress, apiv1.Failure(apiv1.CodeBadRequest,

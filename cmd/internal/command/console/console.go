@@ -13,12 +13,12 @@ func (a *app) console() *cobra.Command {
 		Use: "console <guest>", Args: cobra.ExactArgs(1), ValidArgsFunction: a.CompleteOneProtected,
 		Short: "Connect to a protected guest's serial console or display",
 		Long: `Connect to the serial console of a protected guest, wherever it runs. Press Ctrl-] to leave. The console
-reconnects after a move or a failover. Its output does not wait for checkpoints, so a failover can undo its last lines.
-Do not use virsh console at the same time, because each would receive only a part of the output.
+reconnects after a move or a failover, which can undo its last lines. Do not use virsh console at the same time, because
+it would take part of the output.
 
-With --vnc, offer the guest's display to a VNC viewer on this machine until you press Ctrl-C. After a move or a
-failover, connect the viewer again to the same address. On Linux, other local users cannot connect. Keys wait while the
-guest is paused for a checkpoint. Viewers that connect directly to QEMU, such as virt-manager and Cockpit, lose them.`,
+With --vnc, offer the display to a VNC viewer on this machine until you press Ctrl-C. Reconnect the viewer after a move
+or a failover. On Linux, other local users cannot connect. Unlike virt-manager and Cockpit, this loses no keys during
+checkpoints.`,
 		Example: "  hamgr console web1\n  hamgr console web1 --vnc --listen 127.0.0.1:5901",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			remote := remoteConsole{client: a.Client(), guest: args[0], vnc: vnc}

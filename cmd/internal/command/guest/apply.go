@@ -23,19 +23,17 @@ func (a *app) apply() *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply <file>", Short: "Protect guests as described in a YAML file",
 		Args: cobra.ExactArgs(1),
-		Long: `Compare a YAML file with the current protection policies, show the differences and apply them. The keys
-are the flags of hamgr protect, and an omitted option gets its default. hamgr status -o yaml writes such a file. Pass -
-to read from standard input.
+		Long: `Protect guests as described in a YAML file (- for standard input). The keys are the flags of hamgr
+protect, and an omitted option gets its default.
 
-The whole plan is checked against the hosts first. If any check fails, nothing is changed. With --prune, guests are
-unprotected last, and only if all other steps have succeeded. That can still be refused, as with hamgr unprotect, if a
-guest's copies have diverged or its replica may be the only usable copy.
+If any check of the plan fails, nothing is changed. --prune unprotects guests only after all other steps have succeeded,
+and can be refused like hamgr unprotect.
 
   guests:
     db1: {probe: "tcp://10.0.0.5:5432", prefer: h1}
     web1: {after: [db1], anti_affinity: web}
     mail:`,
-		Example: "  hamgr status -o yaml > guests.yaml\n  hamgr apply guests.yaml --dry-run\n  hamgr apply guests.yaml",
+		Example: "  hamgr status -o yaml > guests.yaml\n  hamgr apply guests.yaml --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if out.Steps, out.Others, err = a.planApply(cmd, args[0], prune); err != nil {
 				return err

@@ -16,30 +16,23 @@ func (a *app) disks() *cobra.Command {
 	var move apiv1.DiskMoveRequest
 	c := &cobra.Command{
 		Use: "disks [guest]", Short: "List the copies of guests' disks, or choose one",
-		Long: `List every copy of a guest's disks with its host, state and position, and the files that the guest last
-ran from, and its original images. A host that cannot be asked is listed as unknown. Disks that were detached from the
-guest, and orphaned files in storage pools, are listed with their size. They stay until you delete them.
+		Long: `List every copy of a guest's disks with its host and state, the files that it last ran from, and its
+original images. Detached disks and orphaned files stay until you delete them. Without a guest, list what guests have
+left behind on all hosts, and whether you can delete it.
 
-Without a guest, list what guests have left behind on all hosts, with sizes, and whether you can delete it. That
-includes the images that hamgr has set aside, and the copies of guests that were unprotected or undefined.
+If a guest has run on two hosts, its copies have diverged. --keep chooses one, and leaves the other on disk.
 
-If the guest has run on two hosts, for example after hamgr release, its copies have diverged. Use --keep to choose the
-one to continue from. The other copy stays on disk until you delete it.
+A guest that returns to its own images runs on overlays, which hamgr merges unless that would take long. --merge does so
+in any case, and may limit the guest's writes. A protected guest has no replica during --merge or --move.
 
-A guest that returns to the host of its own images runs on overlays until they are merged into those images. hamgr does
-that itself unless it would take long. --merge does it in any case, and limits the guest's writes if necessary. A protected
-guest has no replica meanwhile.
+If a guest is redefined with outdated files, --use-newest corrects that. --keep-older accepts those files, for example
+after a restore. If hamgr cannot tell which are newer, it waits for one of these flags. If an image has changed below
+its overlay, --keep-older continues from the image alone, and keeps the overlay.
 
-On other hosts, a guest runs from hamgr's raw copies. If a configuration tool then redefines the guest with its
-original files, the next start would use outdated data. --use-newest points the definition at the newest files again.
---keep-older accepts the files in the definition as the newest, for example after you have restored a backup. If hamgr
-cannot tell which files are newer, it changes nothing until you pass one of these two flags.
-If an image has changed below its overlay, --keep-older continues from that image alone, and keeps the overlay.
-
---move copies such disks to new files, logical volumes or RBD images while the guest runs. Files get their original names
-and formats. A file that takes the name of a set-aside image replaces that image, unless it has snapshots or writes that
-exist nowhere else. A protected guest has no replica meanwhile. With --disk, it also moves your own image, which is then kept.`,
-		Example: "  hamgr disks\n  hamgr disks web1\n  hamgr disks web1 --keep h2\n  hamgr disks web1 --use-newest\n" +
+--move copies hamgr's raw files to new files, logical volumes or RBD images while the guest runs, with their original
+names and formats. It replaces a set-aside image of that name, unless that has snapshots or writes that exist nowhere
+else. With --disk, it also moves your own image, and keeps the original.`,
+		Example: "  hamgr disks\n  hamgr disks web1 --keep h2\n" +
 			"  hamgr disks web1 --merge\n  hamgr disks web1 --move ssd --disk vda --format qcow2",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("keep") || useNewest || keepOlder || move != (apiv1.DiskMoveRequest{}) {

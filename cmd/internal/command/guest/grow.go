@@ -15,11 +15,11 @@ func (a *app) grow() *cobra.Command {
 	c := &cobra.Command{
 		Use: "grow <guest> <disk> <size>", Args: cobra.ExactArgs(3),
 		Short: "Enlarge a disk of a running guest, wherever it runs",
-		Long: `Enlarge a disk of a running, protected guest. The size is the new total, or with + the space to add. It needs
-one of the units M, G or T, which are powers of 1024. A disk is never made smaller.
+		Long: `Enlarge a disk of a running, protected guest. The size is the new total, or with + the space to add, in
+M, G or T (powers of 1024). Afterwards, grow the partition and the file system in the guest.
 
-The guest cannot fail over until its memory has been copied to the backup host again. The data on its disks is not sent
-again, unless it has overlays on shared storage. Afterwards, grow the partition and the file system in the guest.`,
+The guest cannot fail over until its memory has been copied again. Its disks are not copied again, unless it has
+overlays on shared storage.`,
 		Example:           "  hamgr grow web1 vda 40G\n  hamgr grow web1 vda +10G",
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -14,23 +14,21 @@ import (
 // modeTimeout is how long a command waits for the guest's host to change the mode.
 const modeTimeout = 10 * time.Second
 
-const aboutModes = `Change the protection mode of a guest. The guest keeps running.
+const aboutModes = `Change the protection mode of a guest, which keeps running.
 
-In buffer mode (the default), memory and disks are replicated, and outgoing packets are held until the backup host has
-the next checkpoint. Clients never see a result that a failover would undo.
+buffer (the default) replicates memory and disks, and holds outgoing packets until the next checkpoint, so clients never
+see a result that a failover would undo.
 
-In checkpoint mode, memory and disks are replicated, but packets are sent immediately. Latency is lower, but a failover
-can roll back work that clients have already seen.
+restart replicates only the disks. After a host failure, the guest reboots with all acknowledged writes.
 
-In restart mode, only the disks are replicated. After a host failure the guest reboots on its backup host, with every
-write that it had acknowledged.`
+checkpoint is like buffer, but sends packets immediately, so a failover can roll back work that clients have seen.`
 
 var modes = []string{string(core.Buffer), string(core.Checkpoint), string(core.ModeRestart)}
 
 func (a *app) mode() *cobra.Command {
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "mode <guest> <buffer|checkpoint|restart>", Args: cobra.ExactArgs(2),
+		Use: "mode <guest> <buffer|restart|checkpoint>", Args: cobra.ExactArgs(2),
 		Short:   "Change the protection mode of a running guest",
 		Long:    aboutModes,
 		Example: "  hamgr mode web1 buffer\n  hamgr mode web1 restart",

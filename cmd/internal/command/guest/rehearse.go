@@ -19,12 +19,9 @@ func (a *app) rehearse() *cobra.Command {
 	var limit time.Duration
 	c := &cobra.Command{
 		Use: "rehearse <guest> ...", Short: "Test a guest's replica without failing over",
-		Long: `Test whether a guest would work after a failover. hamgr starts a temporary copy of the replica on the
-backup host, in an isolated network, and runs the guest's health probe against it. In restart mode, the copy boots from
-the replicated disks. The guest and its replica are not affected.
-
-The backup host needs enough free memory for the copy. A failed rehearsal raises an alarm, which the next successful
-rehearsal clears.`,
+		Long: `Start a temporary copy of a guest's replica in an isolated network, and run the guest's health probe
+against it. In restart mode, the copy boots. The backup host needs free memory for it. The guest and its replica are not
+affected. A failure raises an alarm until a rehearsal succeeds.`,
 		Example: "  hamgr rehearse web1\n  hamgr rehearse --all", ValidArgsFunction: a.CompleteOneProtected,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if all {

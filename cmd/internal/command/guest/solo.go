@@ -30,20 +30,17 @@ func (a *app) solo() *cobra.Command {
 			}
 			return nil
 		},
-		Long: `Run a guest without its replica for a while. This allows operations that QEMU refuses while the guest is
-protected: backing up disks with virsh, taking snapshots, attaching and detaching devices, and resizing disks. If the
-host fails during that time, the guest is lost. hamgr first checks that the guest could get a new replica afterwards.
+		Long: `Suspend a guest's replication, so that virsh can back up, snapshot, attach, detach or resize its devices.
+If its host fails meanwhile, the guest is lost.
 
-If you pass a command, hamgr runs it once the checkpoints have stopped, and protects the guest again when it exits,
-however long it takes. The exit code is the command's, or 125 if hamgr did not run it. If the guest is off or
-unprotected, the command simply runs. hamgr refuses to run the command where it could see outdated disks of the guest,
-such as on the host that had the guest before a failover. The variable HAMGR_HOST contains the guest's current host.
+With a command, protection resumes when that exits. The exit code is the command's, or 125 if hamgr did not run it. It
+simply runs if the guest is off or unprotected, and is refused where it could see outdated disks, as on the guest's
+former host. $HAMGR_HOST is the current host.
 
-Without a command, replication resumes when --for expires or you run hamgr protect. A running libvirt backup job
-delays this. Usually only the blocks that were written in the meantime are copied. After you add a disk, resize a
-block device or leave an external snapshot in place, both hosts read all data to find the changes.`,
+Without a command, protection resumes after --for or hamgr protect, once libvirt's backup jobs have ended. Usually only
+the changed blocks are copied. After you add a disk, resize a block device or leave an external snapshot, both hosts
+read all data.`,
 		Example: `  hamgr solo web1 -- virsh attach-disk web1 /srv/data.raw vdb --live --config
-  hamgr solo web1 -- ssh web1 fstrim -av
   hamgr solo web1 --for 2h`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {

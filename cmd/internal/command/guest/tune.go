@@ -23,27 +23,20 @@ func (a *app) tune() *cobra.Command {
 	c := &cobra.Command{
 		Use: "tune <guest>", Short: "Optimize a guest for shorter checkpoint pauses",
 		Args: cobra.ExactArgs(1),
-		Long: `Suggest changes to a guest's libvirt definition that shorten its checkpoint pauses. Use --yes to apply
-them. They take effect after a full shutdown and start.
+		Long: `Suggest changes to a guest's definition that shorten its checkpoint pauses. They need a full shutdown and
+start. The guest keeps the devices that it uses, and their names. Windows guests get no new hardware.
 
-Devices that the guest uses are kept, as are the names of its disks and network interfaces.
-No new hardware is added to Windows guests.
+Legacy virtio (0.9) usually saves the most, and is chosen if the libosinfo metadata names a Linux distribution with the
+driver. For other kernels with CONFIG_VIRTIO_PCI_LEGACY, add --legacy-virtio. Without the driver, the guest does not
+boot until you run --undo.
 
-Legacy virtio devices (virtio 0.9) usually save the most time. A guest receives them if its libosinfo metadata names a
-Linux distribution that has the driver. For another guest, add --legacy-virtio if its kernel was built with
-CONFIG_VIRTIO_PCI_LEGACY. Without the driver, the guest does not boot until you run --undo.
+Linux on KVM also gets an invariant TSC if all hosts offer one, which keeps its timers running during checkpoints.
+Earlier changes that no longer fit are repaired.
 
-A Linux guest on KVM also receives an invariant TSC if all hosts offer one, so that its timers keep running during
-checkpoints. Restart mode does not need that. Earlier changes that no longer fit their device or the hosts are repaired.
-
-A guest that uses its host's CPU model can only fail over to a host with the same CPU features, which a microcode update
-can change. --cpu gives it a named model that all hosts support, and changes nothing else without --yes.`,
+A guest with its host's CPU model can only fail over to the same CPU features, which a microcode update can change.
+--cpu prevents that, and changes nothing else without --yes.`,
 		Example: `  hamgr tune web1
-  hamgr tune web1 --diff
-  hamgr tune web1 --yes
-  hamgr tune web1 --legacy-virtio --yes
-  hamgr tune web1 --cpu
-  hamgr tune web1 --undo`,
+  hamgr tune web1 --yes --cpu`,
 		ValidArgsFunction: a.CompleteGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var q *apiv1.TuneRequest // nil only asks for suggestions

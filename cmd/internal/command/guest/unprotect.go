@@ -19,16 +19,12 @@ func (a *app) unprotect() *cobra.Command {
 	var move apiv1.DiskMoveRequest
 	cmd := &cobra.Command{
 		Use: "unprotect <guest> ...", Short: "Stop protecting guests", Args: cobra.MinimumNArgs(1),
-		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 db1 mail\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
-		Long: `Stop protecting a guest and delete its replica. The guest keeps running.
+		Example: "  hamgr unprotect web1\n  hamgr unprotect web1 --disks /var/lib/libvirt/images",
+		Long: `Stop protecting guests and delete their replicas. They keep running. If one is not protected, nothing is
+changed.
 
-After a failover or a move, a guest runs from raw images that it reaches through hamgr's disk_dir. Use --disks to move
-them to a storage pool or a directory while the guest is running. They get their original names and formats back.
-Existing files are never overwritten, but the guest's own outdated image is replaced as by hamgr disks --move.
-
-A guest with overlays must be running, so that its writes can be merged into the images below them.
-
-With several guests, the names are checked first, and nothing is changed if one of them is not protected.`,
+After a failover or a move, a guest runs from hamgr's raw files. --disks moves them as hamgr disks --move does, and
+overwrites no other files. A guest with overlays must be running, so that they can be merged.`,
 		ValidArgsFunction: a.CompleteProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {

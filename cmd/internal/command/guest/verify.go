@@ -17,15 +17,12 @@ func (a *app) verify() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "verify <guest>",
 		Short: "Compare a replica's disks with the guest's, and repair differences",
-		Long: `Compare a guest's disks with its replica while the guest runs. The backup host reads from
-its device and bypasses the page cache. If a block does not match, hamgr raises an alarm and repairs the replica.
-The alarm ends when a later verification finds no difference.
+		Long: `Compare a running guest's disks with its replica, bypassing the backup host's page cache. A mismatch is
+repaired, and raises an alarm until a verification finds none. hamgr also does this every 30 days (verify_interval).
 
-The verification continues if you interrupt this command. Run the command again to follow it, or use --stop. hamgr also
-verifies each guest automatically, every 30 days by default (verify_interval).
-
-The exit status is 0 if the replica matches, and 1 if it differed or the verification is incomplete.`,
-		Example: "  hamgr verify web1\n  hamgr verify web1 --rate 400\n  hamgr verify web1 --stop",
+If you interrupt the command, the verification continues; run it again to follow. It exits with 1 if the replica
+differed or the verification is incomplete.`,
+		Example: "  hamgr verify web1",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := a.followVerification(cmd.Context(), args[0], q)

@@ -26,16 +26,12 @@ func (a *app) balance() *cobra.Command {
 	var options balanceOptions
 	c := &cobra.Command{
 		Use: "balance [<guest> ...]", Short: "Move guests back to their preferred hosts",
-		Long: `Move guests back to their preferred hosts, one at a time.
+		Long: `Move guests back to their preferred hosts, one at a time. That is the host on which a guest was
+protected, the target of its last hamgr move, or its --prefer option. Drains and failovers do not change it.
 
-The whole plan is checked against the hosts first. A guest stays where it is if its preferred host cannot run it or
-has too little memory. If a move fails, the command continues with the next guest and exits with an error at the
-end. It stops early only if a guest is left without a replica.
-
-The preferred host is set with hamgr protect --prefer. By default it is the host on which the guest was protected,
-or the target of its last hamgr move. Drains, reboots and failovers do not change it.`,
+A guest stays if that host cannot run it. If a move fails, the command continues and exits with an error. It stops early
+only if a guest is left without a replica.`,
 		Example: `  hamgr balance --dry-run
-  hamgr balance
   hamgr balance web1`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -47,28 +47,21 @@ func (a *app) drain() *cobra.Command {
 	c := &cobra.Command{
 		Use: "drain [<node>]", Args: cobra.MaximumNArgs(1),
 		Short: "Move all guests and replicas off a host for maintenance",
-		Long: `Move all protected guests and replicas off a host (by default, this one). The guests keep running,
-except for those in restart mode that cannot be migrated. The host receives no new guests or replicas until you run
-hamgr undrain. Unprotected guests are listed, but not moved.
+		Long: `Move all protected guests and replicas off a host (by default, this one), which receives no new ones
+until hamgr undrain. Unprotected guests are only listed. Each guest stays protected while its disks are copied (seeded),
+and lacks a replica only while its memory is copied. With only two hosts, guests run without a replica.
 
-The command first prints what will happen to each guest, and asks on a terminal before a guest is rebooted. Each guest
-stays protected while its disks are copied (seeded) to its next backup host. The guests then take turns, and each is
-without a replica only while its memory is copied.
+The command first prints its plan, and asks on a terminal before rebooting a guest in restart mode that cannot be
+migrated. A guest that would need an unannounced reboot or loss of its replica waits until you repeat the command with
+an --allow flag.
 
-The drain reboots a guest, or leaves it without a replica, only if the plan has announced that, or if you name the guest
-with --allow-reboot or --allow-no-replica. Otherwise that guest waits, and you can repeat the command with those flags.
+The command waits until the host is empty and the guests are protected again, even while a seed fails or no host is
+suitable. If you interrupt it, the drain continues; hamgr undrain cancels it.
 
-The command waits until the host is empty and the affected guests are protected again. It keeps waiting while a seed
-fails, or while the other hosts are unsuitable for a guest's next replica. With only two hosts, the guests run without a
-replica. If you interrupt the command, the drain continues; hamgr undrain cancels it.
-
-With --until-restart, the host returns to service as soon as its daemon restarts, and nothing waits for new
-replicas. The hamgr service uses this when the host shuts down or reboots. Without a terminal, such a drain is not
-limited to its plan, unless you pass --only-allowed or an --allow flag.`,
+The hamgr service uses --until-restart when the host shuts down. Without a terminal, such a drain is not limited to its
+plan, unless you pass --only-allowed or an --allow flag.`,
 		Example: `  hamgr drain h1 --dry-run
-  hamgr drain h1
-  hamgr undrain h1
-  hamgr drain --until-restart h1`,
+  hamgr drain h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// A drain during shutdown runs unattended. It needs no confirmation, because the guests must leave anyway.

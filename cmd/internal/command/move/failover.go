@@ -15,14 +15,11 @@ func (a *app) failover() *cobra.Command {
 	c := a.withFailoverRequest(&q, &cobra.Command{
 		Use: "failover <guest>", Args: cobra.ExactArgs(1),
 		Short: "Fail a guest over to its backup host",
-		Long: `Fail a guest over to its backup host. hamgr does this automatically when a host fails, so you rarely need
-this command.
+		Long: `Fail a guest over to its backup host. You rarely need this, because hamgr does it when a host fails. Use
+--now if the guest's host is not responding. For a lost guest, this is the same as hamgr start.
 
-With --now, the backup host resumes the guest from the last checkpoint without waiting for the current host. Use it when
-that host is not responding. For a lost guest, this command is the same as hamgr start.
-
-Without --now, the current host hands the guest over. Unlike hamgr move, this prints no plan and asks nothing, even if
-the guest is rebooted or left without a replica. It also lifts the limits of a move that is waiting for your consent.`,
+Without --now, this is hamgr move without a plan or a question, even if the guest is rebooted or left without a replica.
+It also lifts the limits of a move that is waiting for your consent.`,
 		Example: "  hamgr failover web1 --now",
 		PreRunE: func(cmd *cobra.Command, args []string) error { return a.confirmLoss(cmd, args[0], q) },
 	})

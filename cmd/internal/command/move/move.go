@@ -16,15 +16,13 @@ func (a *app) move() *cobra.Command {
 	c := a.withFailoverRequest(&q, &cobra.Command{
 		Use: "move <guest> [<host>]", Aliases: []string{"migrate"}, Args: cobra.RangeArgs(1, 2),
 		Short: "Live-migrate a guest to another host",
-		Long: `Live-migrate a protected guest to its backup host. The handover happens at a checkpoint, so no packets or
-state are lost. In restart mode, a guest that QEMU cannot migrate is shut down and booted on the other host. The command
-first prints what will happen, and asks on a terminal before the guest is rebooted or left without a replica. If
-that becomes necessary although the plan has not announced it, the guest stays where it is, unless you pass
---allow-reboot or --allow-no-replica.
+		Long: `Live-migrate a protected guest, by default to its backup host, without losing packets. For another host,
+hamgr first copies (seeds) the disks while the guest stays protected. It lacks a replica only while its memory is
+copied. In restart mode, a guest that QEMU cannot migrate is rebooted.
 
-If you name a different host, hamgr first copies (seeds) the guest's disks there, while the guest stays protected. The
-guest is without a replica only while its memory is copied. Until the handover, --cancel withdraws a move.`,
-		Example: "  hamgr move web1\n  hamgr move web1 h2 --dry-run\n  hamgr move web1 --cancel",
+The command first prints its plan, and asks on a terminal before a reboot or a loss of the replica. If either becomes
+necessary unannounced, the guest stays where it is, unless you pass an --allow flag.`,
+		Example: "  hamgr move web1\n  hamgr move web1 h2 --dry-run",
 	})
 	move := c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {

@@ -23,20 +23,13 @@ func (a *app) stop() *cobra.Command {
 	o := powerOptions{action: "stop"}
 	c := a.powerCommand(&o, &cobra.Command{
 		Use: "stop <guest>", Short: "Shut down a protected guest, wherever it runs",
-		Long: `Ask the operating system of a protected guest to shut down, and wait until the guest is off. It keeps its
-protection policy, and hamgr start starts it again.
+		Long: `Ask a protected guest to shut down. It keeps its protection policy. The request stays pending for up to
+an hour, even across a move or failover. Meanwhile, a failing probe does not reset the guest.
 
-The request stays pending for up to an hour, even if the guest moves or fails over. Meanwhile, a failing probe does not
-reset the guest.
-
-With --all, all protected guests of the cluster are shut down, each before the guests that it starts after (--after).
-Independent guests stop at the same time, and --timeout applies to each guest. If one fails to stop, the command
-continues with the others, and exits with 1. Members of scale groups are left to their group.`,
+With --all, each guest stops before its --after dependencies, and --timeout applies to each. If one fails, the command
+continues and exits with 1. Members of scale groups are left alone.`,
 		Example: `  hamgr stop web1
-  hamgr stop web1 --force
-  hamgr stop web1 --cancel
-  hamgr stop --all
-  hamgr stop --all --yes --timeout 1m -o json`,
+  hamgr stop --all`,
 	})
 	addAllFlag(c, &o.all, "shut down all protected guests, in reverse start order")
 	c.Flags().BoolVar(&o.force, "force", false, "cut the guest's power; unsaved data is lost")
@@ -48,12 +41,9 @@ func (a *app) reboot() *cobra.Command {
 	o := powerOptions{action: "reboot"}
 	c := a.powerCommand(&o, &cobra.Command{
 		Use: "reboot <guest>", Short: "Reboot a protected guest, wherever it runs",
-		Long: `Ask the operating system of a protected guest to reboot. The guest stays protected. Changes to its definition
-need hamgr stop and hamgr start instead.
-
-The request stays pending for up to an hour, even if the guest moves or fails over. Meanwhile, a failing probe does not
-reset the guest.`,
-		Example: "  hamgr reboot web1\n  hamgr reboot web1 --wait\n  hamgr reboot web1 --force",
+		Long: `Ask a protected guest to reboot. It stays protected, and the request stays pending as for hamgr stop.
+Changes to its definition need hamgr stop and hamgr start instead.`,
+		Example: "  hamgr reboot web1",
 	})
 	c.Flags().BoolVar(&o.force, "force", false, "press the reset button; unsaved data is lost")
 	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the guest has shut down and begins to boot")

@@ -25,23 +25,15 @@ func (a *app) start() *cobra.Command {
 	c := a.withFailoverRequest(&q, &cobra.Command{
 		Use:   "start <guest>",
 		Short: "Start a protected guest that is off or lost",
-		Long: `Start a protected guest that is off or lost, using its most recent disks.
+		Long: `Start a protected guest from its newest disks, without waiting for its --after dependencies.
 
-A guest that is off starts on its own host. If that host is down, the guest boots on its backup host without losing any
-writes. Power off the failed host first, because hamgr cannot tell whether it is dead or only disconnected.
+If the host of a guest that is off is down, the guest boots on its backup host with all writes. A lost guest needs the
+host with its newest disks. --lose-newer-writes boots a stale copy instead, and discards even acknowledged writes. Power
+off the failed host before any boot on another one, because it may only be disconnected.
 
-A lost guest starts on the host that has its most recent disks. If that host is unreachable, the command fails and names
-the host.
-
-If a guest is waiting for its --after dependencies, this command starts it without them.
-
-hamgr status reports when another host has a stale copy of the disks. Use --lose-newer-writes to boot from that copy.
-This discards all later writes, even acknowledged ones. Power off the guest's last host first.
-
-With --all, all protected guests that are off or lost are started, each once its --after dependencies are ready.
---timeout then applies to each guest, and its default is 5m. A guest is left off if its host is unreachable, or if a
-dependency could not be started. The command then continues with the others, and exits with 1. It never discards writes.`,
-		Example: "  hamgr start web1\n  hamgr start web1 --lose-newer-writes\n  hamgr start --all",
+--all starts each guest after its dependencies, with a default --timeout of 5m each, and never discards writes. If a
+guest's host is unreachable or a dependency fails, the command continues and exits with 1.`,
+		Example: "  hamgr start web1\n  hamgr start --all",
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			if all {
 				return nil

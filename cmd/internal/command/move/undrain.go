@@ -7,9 +7,8 @@ import (
 func (a *app) undrain() *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain [node]", Short: "Return a drained host to service", Args: cobra.MaximumNArgs(1),
-		Long: "Return a drained host (by default, this one) to service.\n\n" +
-			"After a repair, the command also makes the host check its faulty disks and networks again, and ends their " +
-			"probation. The host need not be drained for that.",
+		Long: `Return a host (by default, this one) to service. Even if it is not drained, it checks its faulty disks
+and networks again, and ends their probation.`,
 		Example: "  hamgr undrain\n  hamgr undrain h1", ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {

@@ -21,15 +21,11 @@ func (a *app) scale() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "scale",
 		Short: "Replace or scale out a firewall without dropping connections",
-		Long: `Replace a virtual firewall, router or server, or spread its load over several copies, without dropping
-connections.
+		Long: `Replace a virtual firewall, router or server, or spread its load over copies, without dropping
+connections. Each existing flow stays on the guest that first handled it.
 
-Such a guest keeps per-flow state that its copies do not have. hamgr therefore keeps each existing flow on the guest
-that first handled it, and redirects only new flows. Guests, clients and switches need no changes.
-
-Create the copy yourself, for example with virt-clone, on any host of the cluster. It needs the same IP addresses and
-settings as the original but its own MAC addresses, and it must be shut off.
-hamgr starts the copy isolated from the network, so the addresses do not conflict.`,
+Create the copy yourself on any host, for example with virt-clone, and leave it shut off. It needs the original's IP
+addresses and settings, but its own MAC addresses. hamgr starts it isolated from the network.`,
 		Example: "" +
 			"  hamgr scale replace fw1 fw2              # fw2 takes over from fw1, " +
 			"which is shut down after its last flow\n" +
@@ -47,14 +43,9 @@ func (a *app) scaleCreate() *cobra.Command {
 	c := &cobra.Command{
 		Use: "create <group> <guest> <copy>...", Short: "Create a scale group from a guest and its copies",
 		Args: cobra.MinimumNArgs(3),
-		Long: `Create a scale group from a running guest and one or more copies. Each copy starts on the host where it
-is defined. It is isolated from the network, because it has the same addresses as the original.
-
-Verify each copy on its console or through its --own address. Then run hamgr scale replace or hamgr scale share.
-
-With --auto 1..3, hamgr starts more copies automatically when the active guests are busy.`,
+		Long: `Create a scale group from a running guest, and start each copy, isolated, where it is defined. Verify it
+on its console or through its --own address, then run hamgr scale replace or hamgr scale share.`,
 		Example: `  hamgr scale create fw fw1 fw2
-  hamgr scale create fw fw1 fw2 fw3 --auto 1..3
   hamgr scale create nat nat1 nat2 --nat br-lan \
     --own nat1=192.0.2.7 --own nat2=192.0.2.8`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -76,14 +67,10 @@ func (a *app) scaleReplace() *cobra.Command {
 	var c *cobra.Command
 	c = a.scaleChange(&cobra.Command{
 		Use: "replace <group or guest> <copy>", Short: "Replace a guest with a copy", Args: cobra.ExactArgs(2),
-		Long: `Replace a guest with a copy, without dropping connections. hamgr starts the copy and sends all new flows
-to it. When the last existing flow has finished, hamgr announces the copy on the network and shuts down the original.
-
-The command shows progress until the replacement is complete. If you interrupt it, the replacement continues. To abort
-the replacement, run hamgr scale cancel.
-
-Some flows, such as tunnels and NTP, never finish. Use --deadline to drop them after a while.`,
-		Example: "  hamgr scale replace fw1 fw2 --deadline 4h\n  hamgr scale status fw1\n  hamgr scale cancel fw1",
+		Long: `Start a copy and send all new flows to it. After the last old flow, hamgr announces the copy on the
+network and shuts down the original. Tunnels and NTP never finish, and need --deadline. If you interrupt the command,
+the replacement continues; hamgr scale cancel aborts it.`,
+		Example: "  hamgr scale replace fw1 fw2 --deadline 4h",
 	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		group, replacement := args[0], args[1]
 		g, err := a.Client().ScaleGroup(ctx, group)
@@ -102,14 +89,11 @@ func (a *app) scaleShare() *cobra.Command {
 	var more, less bool
 	c := a.scaleChange(&cobra.Command{
 		Use: "share <group> [guest]...", Short: "Balance new flows across several guests", Args: cobra.MinimumNArgs(1),
-		Long: `Distribute new flows evenly across the named guests of a scale group. The group's other guests are shut
-down when their last flow has finished.
+		Long: `Distribute new flows evenly across the named guests. The group's other guests are shut down after their
+last flow. --more and --less choose a guest instead, as does PATCH /v1/scale-groups/fw with {"more": 1}.
 
-Use --more or --less instead of names to add or remove one guest. hamgr picks the most suitable host. An external
-autoscaler can do the same with PATCH /v1/scale-groups/fw and the body {"more": 1}.
-
-Outgoing connections from a shared address may fail. If a guest opens connections itself, give it an --own address.`,
-		Example: "  hamgr scale share fw fw1 fw2\n  hamgr scale share fw fw1\n  hamgr scale share fw --more",
+A guest that opens connections itself needs an --own address.`,
+		Example: "  hamgr scale share fw fw1 fw2\n  hamgr scale share fw --more",
 	}, func(ctx context.Context, args []string) (apiv1.ScaleGroup, apiv1.ScaleRequest, error) {
 		g, err := a.Client().ScaleGroup(ctx, args[0])
 		q := apiv1.ScaleRequest{Serve: args[1:]}

@@ -20,19 +20,15 @@ func (a *app) check() *cobra.Command {
 	c := &cobra.Command{
 		Use: "check [guest]", Args: cobra.MaximumNArgs(1),
 		Short: "Check that this host or a guest meets hamgr's requirements",
-		Long: `Check that this host meets hamgr's requirements. You can run this before you create or join a cluster. In
-a cluster, it also checks the managers and the network between the hosts.
+		Long: `Check that this host meets hamgr's requirements, even before it joins a cluster. In a cluster, also check
+the managers and the network.
 
-With a guest name, check whether that guest can be protected. List how protection changes its behaviour, and the
-devices that slow down its checkpoints. The guest must be running, on any host of the cluster.
+With a guest name, check whether that running guest can be protected, and list how protection changes its behaviour. For
+an unprotected guest, also measure its memory writes and the link to its backup host, and predict the overhead. A failed
+measurement does not fail the check.
 
-If the guest is not protected yet, also measure how fast it changes its memory, test the link to its backup host, and
-predict the overhead. Each measurement takes about a second. One that fails is reported as unknown, and does not fail
-the check.
-
-In a terminal, failures and warnings come first, and one line stands for the notes on how protection changes a guest.
-Add --all to list them. A pipe, -o wide and -o json always have all rows, in the order of the checks.`,
-		Example:           "  hamgr check\n  hamgr check web1\n  hamgr check web1 --all\n  hamgr check web1 --mode restart",
+A terminal shows failures and warnings first. A pipe, -o wide and -o json have all rows, in the order of the checks.`,
+		Example:           "  hamgr check\n  hamgr check web1 --mode restart",
 		ValidArgsFunction: a.CompleteGuests,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			a.WarnIfDown(cmd.Context(), strings.Join(args, ""))
@@ -79,8 +75,8 @@ Add --all to list them. A pipe, -o wide and -o json always have all rows, in the
 	c.Flags().BoolVar(&options.CopyShared, "copy-shared", false, "check as for hamgr protect --copy-shared")
 	c.Flags().BoolVar(&options.Overlay, "overlay", false, "check as for hamgr protect --overlay")
 	c.Flags().StringVar(&options.Accept, "accept", "", "check as for hamgr protect --accept, with codes separated by commas")
-	c.Flags().StringVar((*string)(&options.Mode), "mode", "", "check for this protection mode: buffer, checkpoint or "+
-		"restart; the overhead is predicted only for buffer (default: the guest's mode, or buffer)")
+	c.Flags().StringVar((*string)(&options.Mode), "mode", "", "check for this protection mode: buffer, restart or "+
+		"checkpoint; the overhead is predicted only for buffer (default: the guest's mode, or buffer)")
 	command.CompleteFlag(c, "mode", "buffer", "checkpoint", "restart")
 	return c
 }

@@ -23,11 +23,9 @@ func (a *app) events() *cobra.Command {
 	c := &cobra.Command{
 		Use: "events [guest]", Args: cobra.MaximumNArgs(1),
 		Short: "Show the cluster's event log",
-		Long: `Show the cluster's event log: failovers, moves, configuration changes and problems, each with its cause.
-With a guest name, show only the events of that guest.`,
+		Long:  `Show failovers, moves, configuration changes and problems with their causes, for one guest or for all.`,
 		Example: `  hamgr events
   hamgr events web1 --since 2h
-  hamgr events --since "2026-03-01 08:00"
   hamgr events --follow -o json`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

@@ -18,14 +18,11 @@ func (a *app) explain() *cobra.Command {
 	return &cobra.Command{
 		Use: "explain [<guest>]", Args: cobra.MaximumNArgs(1),
 		Short: "Explain a guest's state and what a host failure would do",
-		Long: `Explain why a guest is in its current state, what hamgr will do next, and what would happen to the guest
-if each host failed. If the guest is down, the first line says so, and there is no such forecast.
-
-Without a guest name, list the cluster's problems, and how the failure of each host or of the management network
-would affect the protected guests.`,
+		Long: `Explain why a guest is in its state, what hamgr will do next, and what the failure of each host would do
+to it. Without a guest, list the cluster's problems, and the effect of each host's failure and of losing the management
+network.`,
 		Example: `  hamgr explain web1
-  hamgr explain
-  hamgr explain web1 -o json`,
+  hamgr explain`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {

@@ -22,39 +22,28 @@ func (a *app) status() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status [guest]", Aliases: []string{"list"}, Args: cobra.MaximumNArgs(1),
 		Short: "List protected guests, or show one in detail",
-		Long: `List the protected guests and any warnings. With a guest name, show that guest in detail.
+		Long: `List the protected guests and any warnings, or show one guest in detail. -o yaml exports them for hamgr
+apply.
 
-If guests are down, the first line says so, and they are listed first. A guest "may be down" if this node cannot know,
-for example without a leader. Four or more similar warnings share a line. Name a guest, or use -o json, to see each one.
+Guests that are down come first. A guest "may be down" if this node cannot know, is "at risk" if it would not survive
+the next host failure, and is "degraded" by any other problem. FOR is the time in that state. Four or more similar
+warnings share a line, except with -o json.
 
-A protected guest is marked "at risk" if it would not survive the next host failure, and "degraded" if it has another
-problem. FOR is the time since the guest entered its phase, or went down. Use -o yaml to export the guests and their
-options for hamgr apply.
+A pipe or -o wide shows more columns. WARNING is waiting, down, may-be-down, at-risk or degraded. GEN counts the changes
+of the guest's hosts. EPOCH is the time between checkpoints, PAUSE and DIRTY are their median pause and changed memory
+pages, and HELD counts the packets that wait for one.
 
-In a pipe, or with -o wide, PHASE has only the phase, and the last column, WARNING, is one of waiting, down, may-be-down,
-at-risk and degraded. The table also has more columns. GEN counts the changes of the guest's hosts, and EPOCH is the time
-between checkpoints. PAUSE and DIRTY are the median pause and the changed memory pages of a checkpoint. HELD is the
-number of outgoing packets that wait for one.
+--check succeeds if the cluster has a leader and N+1 capacity, all hosts are up or drained, all guests are protected
+without warnings, and alarms can be delivered. A slow guest clock is only listed.
 
-With --check, print a one-line summary for monitoring, and exit with 1 unless the cluster is healthy. A healthy cluster
-has a leader and N+1 capacity, all of its hosts are up or drained, all of its guests are protected without warnings, and
-its alarms can be delivered. A guest's clock that loses time is listed, but does not change the exit code.
+--nagios exits with 0 (OK), 1 (WARNING), 2 (CRITICAL) or 3 (UNKNOWN). Its first line has at most 200 bytes, and its text
+fits NRPE's 1,024, except with -o json.
 
-With --nagios, make the same check with the exit codes of a Nagios or Icinga plugin: 2 (CRITICAL) if a guest is down,
-3 (UNKNOWN) if hamgr cannot tell, 1 (WARNING) for any other problem, and otherwise 0 (OK). The first line has
-at most 200 bytes, and details follow within the 1,024 bytes that NRPE passes. With -o json, the text is complete.
-
-With --wait, wait until all guests are protected and all hosts are up or drained. It is then safe to reboot the next
-host. If you name a guest, --check, --nagios and --wait consider only that guest.`,
+After --wait, it is safe to reboot the next host. With a guest name, these three flags consider only that guest.`,
 		Annotations: map[string]string{command.WritesYAML: "yes"},
 		Example: `  hamgr status
   hamgr status web1
-  hamgr status --all
-  hamgr status --watch
-  hamgr status --check
-  hamgr status --nagios
-  hamgr status --wait --timeout 1h
-  hamgr status -o json`,
+  hamgr status --wait --timeout 1h`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a.OnStale = nil // this command prints its own warning if the status is out of date

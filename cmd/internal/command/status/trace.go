@@ -21,9 +21,7 @@ func (a *app) trace() *cobra.Command {
 		Long: `Show a timeline of a guest's most recent failover. To see an earlier one, pass its number from the GEN
 column of hamgr events.`,
 		Example: `  hamgr trace web1
-  hamgr trace web1 2
-  hamgr trace web1 --svg failover.svg
-  hamgr trace web1 -o json`,
+  hamgr trace web1 2`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := command.ProtectionPath(args[0]) + "/failovers"
