@@ -182,15 +182,16 @@ func (c *claimant) turn(p core.Protection, q apiv1.BackupClaimRequest) apiv1.Bac
 
 // statusOrLocal lets the timers of all hosts list the guests at the same moment without involving the leader.
 // It also keeps the answers cheap when all hosts shut down at once.
-func (s *Server) statusOrLocal(r *http.Request, in json.RawMessage) (any, error) {
+func (s *Server) statusOrLocal(r *http.Request, _ json.RawMessage) (any, error) {
 	q, forwarded := r.URL.Query(), r.Header.Get(apiv1.Forwarded) != ""
 	switch {
 	case q.Has("local") && s.stale() == nil:
-		return withAccess(r, s.collectStatus(false)), nil
+		return assessed(r, s.collectStatus(false)), nil
 	case q.Has("host"):
 		return withAccess(r, s.hostAsManagersSee(r, cmp.Or(q.Get("host"), s.Node))), nil
 	case forwarded:
 		return s.statusForNodes()
 	}
-	return s.status(r, in)
+	st, err := s.status(r)
+	return assessed(r, st), err
 }

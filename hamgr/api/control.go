@@ -6,7 +6,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // This file passes requests about a guest on to the guest's host.
@@ -17,14 +16,7 @@ func (s *Server) runningGuest(r *http.Request) (core.Protection, error) {
 	if err != nil {
 		return p, err
 	}
-	if p.Function {
-		return p, apiv1.Failure(apiv1.CodeRefused, "", "%s is a network function, not a guest", p.Domain)
-	}
-	if p.Phase == core.Off || p.Phase == core.Lost || p.Phase == core.Recovering {
-		return p, apiv1.Failure(apiv1.CodeConflict, "see hamgr explain "+shell.Arg(p.Domain),
-			"%s is not running: it is %s", p.Domain, p.Phase)
-	}
-	return p, nil
+	return p, apiv1.CheckRunning(p)
 }
 
 func (s *Server) runningDefinition(r *http.Request, p core.Protection, _ json.RawMessage) (any, error) {

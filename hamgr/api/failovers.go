@@ -21,6 +21,9 @@ func (s *Server) failovers(r *http.Request, _ json.RawMessage) (any, error) {
 		kept = append(kept, list...)
 	}
 	kept = append(kept, apiv1.Failovers(st.History(), name)...)
+	for i := range kept {
+		kept[i].Assess()
+	}
 	slices.SortStableFunc(kept, func(a, b apiv1.Failover) int { return cmp.Compare(a.Generation, b.Generation) })
 	return slices.CompactFunc(kept, func(a, b apiv1.Failover) bool { return a.Generation == b.Generation }), nil
 }

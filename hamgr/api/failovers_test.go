@@ -27,7 +27,7 @@ func TestFailovers(t *testing.T) {
 		t.Errorf("got %#v, want an empty list", list)
 	}
 	w.must(t, core.Command{Kind: core.FailOver, Domain: "web1", Generation: 1, Time: time.Unix(100, 0), Cause: "no heartbeat from h1 for 141ms; suspected by 2 of 3 managers"})
-	if list := get(); len(list) != 1 || list[0].Generation != 2 || list[0].From != "h1" || list[0].To != "h2" || len(list[0].Moments) != 2 {
+	if list := get(); len(list) != 1 || list[0].Generation != 2 || list[0].From != "h1" || list[0].To != "h2" || len(list[0].Moments) != 2 || list[0].TotalMS != 141 {
 		t.Errorf("got %+v from the events, want one failover from h1 to h2 with two moments", list)
 	}
 	w.nodes["h2"].agent.stories = []apiv1.Failover{{Domain: "web1", Generation: 2, Result: "restored"}}

@@ -41,6 +41,7 @@ func TestGuestAgreesWithTheStatus(t *testing.T) {
 		status, err := w.client("h1").Status(t.Context())
 		check.Must(t, err)
 		want, _ := status.Guest("g1")
+		want.Verdict, want.Actions = apiv1.GuestVerdict{}, apiv1.GuestActions{} // They need the whole status.
 		if name == "waiting" && want.Wait.Code == "" || name == "healthy" && want.OutdatedQEMU == "" {
 			t.Errorf("%s: the status %+v does not show that", name, want)
 		}

@@ -19,34 +19,12 @@ import (
 // askDisksTimeout limits a request to a host about a guest's disks.
 const askDisksTimeout = 5 * time.Second
 
-// mayUnprotect refuses to end a protection if hamgr could then no longer start the guest from a copy that may be its
-// best or only one. The files would stay, but without a definition to start them from.
+// mayUnprotect refuses to end a protection at the expense of a copy that may be the guest's best or only one.
 func (s *Server) mayUnprotect(ctx context.Context, p core.Protection) error {
-	name := shell.Arg(p.Domain)
-	force := "To give up that copy, run hamgr unprotect --force " + name
-	dead, why := s.View().Dead(p.Primary)
-	switch {
-	case dead && p.Phase == core.Protected:
-		return apiv1.Failure(apiv1.CodeConflict,
-			"wait until one of the two hosts is back, or give the guest up with hamgr unprotect --force "+name,
-			"the copy of %s on %s may be all that is left of it: %s", p.Domain, p.Backup, why)
-	case len(p.Diverged) > 0:
-		return apiv1.Failure(apiv1.CodeConflict,
-			"choose a copy first, or keep the one on "+p.Primary+" with hamgr unprotect --force "+name,
-			"cannot unprotect %s: %s", p.Domain, s.Cluster.State().WithoutRemovedHosts().Protections[p.Domain].Divergence())
-	case p.Spare.Node == "" || p.Spare.Node == p.Former || p.Phase == core.Recovering:
-		// There is no spare, or it is on the previous primary, to which unprotecting returns the guest. That also
-		// happens during a failover that has not finished.
-		return nil
-	case p.Spare.NotBooted != "": // It holds the reason why a failover could not boot the guest from the spare.
-		return apiv1.Failure(apiv1.CodeConflict, "run hamgr start "+name+" first. "+force,
-			"the replica on %s is the only copy of %s with all acknowledged writes", p.Spare.Node, p.Domain)
-	case dead || (p.Phase == core.Lost && !s.hasOwnDisks(ctx, p)):
-		return apiv1.Failure(apiv1.CodeConflict, "run hamgr explain "+name+" to see how to start it. "+force,
-			"the disks of %s on %s are not available, so the copy on %s may be the only usable one",
-			p.Domain, p.Primary, p.Spare.Node)
+	if len(p.Diverged) > 0 { // The advice must not name a host that has been removed.
+		p = s.Cluster.State().WithoutRemovedHosts().Protections[p.Domain]
 	}
-	return nil
+	return s.rules().Unprotect(p, func() bool { return s.hasOwnDisks(ctx, p) })
 }
 
 // checkMergeable refuses to end the protection of a guest that is off and has overlays. Only a running guest's overlays

@@ -47,14 +47,14 @@ func (s *Server) managersOf(st core.State) apiv1.Managers {
 		out.Managers = append(out.Managers, n)
 	}
 	switch total := len(st.Managers); {
+	case total > 0 && up < out.Majority:
+		out.Warning = fmt.Sprintf("%d of %d managers alive (quorum %d): nothing can be decided", up, total, out.Majority)
 	case onlyTwoHosts(st) && up == total:
 		out.Warning = twoHosts
 	case total == 1 && len(st.Hosts()) > 2 && st.AutoManagers:
 		out.Warning = "there is one manager: other hosts get a vote as soon as they have caught up"
 	case total == 1 && len(st.Nodes) > 1:
 		out.Warning = "there is one manager: if it fails, no failover is possible; run hamgr manager auto to add managers automatically"
-	case total > 0 && up < out.Majority:
-		out.Warning = fmt.Sprintf("%d of %d managers alive (quorum %d): nothing can be decided", up, total, out.Majority)
 	case up == out.Majority && up < total:
 		out.Warning = fmt.Sprintf("%d of %d managers alive (quorum %d): the next failure stops failover", up, total, out.Majority)
 	case total > 0 && total%2 == 0:

@@ -52,6 +52,9 @@ var (
 
 	problemDesc = desc("problems", "Number of problems of one kind, as hamgr status lists them. Absent if there are none. Only the leader exports all of them.", "kind", "severity", "domain", "node")
 
+	guestsDesc    = desc("guests", "Number of guests in each condition, as hamgr status shows it.", "condition")
+	conditionDesc = desc("node_condition", "Always 1. The label is the node's condition.", "node", "condition")
+
 	partDesc = desc("part_info", "Always 1. The labels describe a disk or guest network of a node. The kind is storage, "+
 		"state or network, and the health is healthy, full, slow, stalled, failed or unknown.",
 		"node", "kind", "part", "device", "health")
@@ -114,6 +117,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(followsDesc, yes(leader != ""))
 	// The alert rules use the leader's view, so only the leader spends requests on completing it.
 	status := c.s.collectStatus(c.s.Cluster.IsLeader())
+	status.Assess()
+	for condition, n := range status.Summary.Counts {
+		gauge(guestsDesc, float64(n), string(condition))
+	}
+	for _, n := range status.Nodes {
+		gauge(conditionDesc, 1, n.Name, string(n.Verdict.Condition))
+	}
 	type subject struct {
 		kind        problem.Kind
 		guest, host string

@@ -26,9 +26,9 @@ func (s *Server) failover(r *http.Request, p core.Protection, q apiv1.FailoverRe
 		return s.startLost(r, p, q)
 	case q.To == p.Primary && (p.Destination != "" || p.Moving || p.NeedsReboot != ""):
 		return s.cancelMove(r, p, nil)
-	case p.Phase != core.Protected:
-		return nil, apiv1.Failure(apiv1.CodeConflict, "wait until hamgr status shows it as protected",
-			"%s has no committed checkpoint to fail over to: it is %s", p.Domain, p.Phase)
+	}
+	if err := apiv1.CheckReplica(p); err != nil {
+		return nil, err
 	}
 	to := cmp.Or(q.To, p.Backup)
 	ctx, cancel := context.WithTimeout(r.Context(), preflightTimeout)

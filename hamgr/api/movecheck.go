@@ -34,21 +34,11 @@ func (s *Server) checkConsent(ctx context.Context, p core.Protection, to string,
 // checkDestination refuses a move that cannot work. A host without the replica test-starts the guest before that
 // replica is given up.
 func (s *Server) checkDestination(ctx context.Context, p core.Protection, to string, now bool) error {
-	whyNot := core.State.WhyNotMoveTo
-	if now { // Like an automatic failover, it does not wait for a stalled disk.
-		whyNot = core.State.WhyNotFailOverTo
-	}
-	if why := whyNot(s.Cluster.State(), p, to); why != "" {
-		return apiv1.Failure(apiv1.CodeRefused, "repair it, or choose another host",
-			"%s cannot move to %s: %s", p.Domain, to, why)
+	if err := s.rules().MoveTo(p, to, now); err != nil || to == p.Backup {
+		return err
 	}
 
 	switch name := shell.Arg(p.Domain); {
-	case to == p.Backup && s.stateOf(to) == alive:
-		return nil
-	case to == p.Backup:
-		return apiv1.Failure(apiv1.CodeConflict, "see hamgr node list",
-			"%s cannot move to its backup host: %s is %s", p.Domain, to, s.stateOf(to))
 	case to == p.Primary:
 		return apiv1.Failure(apiv1.CodeConflict, "choose another host", "%s is already running on %s", p.Domain, to)
 	case now:

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -28,20 +27,25 @@ func (s *Server) isOff(ctx context.Context, p core.Protection) bool {
 
 // start starts a guest that is off. If its host is down, the guest is booted from its replica instead.
 func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
-	view := s.View()
-	dead, why := view.Dead(p.Primary)
-	switch {
-	case !dead:
-		return s.startOnPrimary(r, s.awaitFinalWrites(r.Context(), p), q)
-	case view.HostSilence(p.Primary) == 0: // Only the daemon is down, so the guest may have been started there.
-		return nil, apiv1.Failure(apiv1.CodeConflict,
-			"start hamgr on "+p.Primary+", or run virsh start "+shell.Arg(p.Domain)+" there",
-			"%s is off on %s, which is up: %s", p.Domain, p.Primary, why)
-	case p.Spare.Node == "" || !p.Spare.Complete && !q.LoseNewer:
-		return nil, apiv1.Failure(apiv1.CodeConflict, p.OffAdvice(),
-			"%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
+	if dead, _ := s.View().Dead(p.Primary); !dead {
+		p = s.awaitFinalWrites(r.Context(), p)
 	}
-	return s.startFromReplica(r, p)
+	rules := s.rules()
+	fromReplica, err := rules.StartOff(p, q.LoseNewer)
+	stale := p.Spare.Node != "" && !p.Spare.Complete
+	if err == nil && !fromReplica && stale && q.LoseNewer && s.lacksImages(r.Context(), p) {
+		fromReplica, err = true, rules.BootReplica(p, "replica")
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case !fromReplica:
+		return s.startOnPrimary(r, p)
+	}
+	// LeavesNewer keeps the disks on the old host, which may have been written to since its last heartbeat.
+	return s.ordered(r, core.Command{
+		Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node, LeavesNewer: true,
+	})
 }
 
 // awaitFinalWrites returns the guest's protection once its replica is as complete as it will get.
@@ -60,19 +64,12 @@ func (s *Server) awaitFinalWrites(ctx context.Context, p core.Protection) core.P
 }
 
 // startOnPrimary starts a guest whose host is up. If that host has lost the guest's disks, it passes the start on to a
-// complete replica. Using a stale one instead is the user's decision.
-func (s *Server) startOnPrimary(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
+// complete replica.
+func (s *Server) startOnPrimary(r *http.Request, p core.Protection) (any, error) {
 	st := s.Cluster.State()
-	fault, failed := st.FailedStorage(p, p.Primary)
-	stale := p.Spare.Node != "" && !p.Spare.Complete
-	switch {
-	case failed && stale && !q.LoseNewer:
-		return nil, apiv1.Failure(apiv1.CodeConflict, p.LostDisksAdvice(),
-			"the replica of %s lacks its last writes, and %s", p.Domain, fault.Describe(p.Primary))
-	case stale && q.LoseNewer && (failed || s.lacksImages(r.Context(), p)):
-		return s.startFromReplica(r, p)
-	case failed && s.stateOf(p.Primary) == alive: // Describing the guest would touch its disks.
-	default: // The host may have just failed. The guest would then be considered lost instead of off.
+	// The host may have just failed. The guest would then be considered lost instead of off. But describing the guest
+	// touches its disks, so that is not done on failed storage.
+	if _, failed := st.FailedStorage(p, p.Primary); !failed || s.stateOf(p.Primary) != alive {
 		if _, err := s.host(p.Primary).Domain(r.Context(), p.Domain, 0); err != nil {
 			return nil, fmt.Errorf("%s is off on %s: %w", p.Domain, p.Primary, err)
 		}
@@ -85,17 +82,5 @@ func (s *Server) lacksImages(ctx context.Context, p core.Protection) bool {
 	copies, err := s.host(p.Primary).DiskCopies(ctx, p.Domain)
 	return err == nil && slices.ContainsFunc(copies, func(c apiv1.DiskCopy) bool {
 		return len(c.Files) > 0 && !c.Defined && !c.Detached && !c.Running
-	})
-}
-
-// startFromReplica boots a guest that is off on the host with its replica.
-func (s *Server) startFromReplica(r *http.Request, p core.Protection) (any, error) {
-	if s.stateOf(p.Spare.Node) != alive {
-		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr node list",
-			"%s has the replica of %s, but is %s", p.Spare.Node, p.Domain, s.stateOf(p.Spare.Node))
-	}
-	// LeavesNewer keeps the disks on the old host, which may have been written to since its last heartbeat.
-	return s.ordered(r, core.Command{
-		Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node, LeavesNewer: true,
 	})
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -26,11 +27,8 @@ func (s *Server) power(reboot bool) handler {
 				return p, err
 			}
 		}
-		if notRunning != nil {
-			return nil, notRunning
-		}
-		if p.Moving {
-			return nil, apiv1.Failure(apiv1.CodeConflict, "try again afterwards", "%s is being moved", p.Domain)
+		if err := cmp.Or(notRunning, apiv1.CheckNotMoving(p)); err != nil {
+			return nil, err
 		}
 		if err := s.host(p.Primary).Power(r.Context(), p.Domain, reboot, s.user(r), q); err != nil {
 			return nil, err

@@ -25,7 +25,7 @@ func (s *Server) routes() []route {
 			"Managers: List the managers."},
 		{"GET /v1/events", apiv1.Viewer, answer(s.events),
 			"[]core.Event: List events. ?since=INDEX: Return only later events. ?wait=DURATION: Wait up to this " +
-				"long for an event."},
+				"long for an event. ?domain=NAME: Only this guest's. ?node=NAME: Only this node's."},
 		{"GET /v1/alarms", apiv1.Viewer, s.orStale(s.activeAlarms, s.staleAlarms),
 			"[]Alarm: List the active alarms."},
 		{"GET /v1/if-dead", apiv1.Viewer, s.orStale(s.ifDead, s.noForecast),

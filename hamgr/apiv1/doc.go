@@ -9,6 +9,7 @@
 //
 //	protecting    protect.go, options.go, check.go, domaininfo.go, needs.go
 //	health        health.go, problem*.go, nextstep.go, alarms.go, stale.go
+//	conditions    verdict*.go, outage.go, actions.go, refusals.go
 //	progress      longpoll.go, firstcopy.go, drainprogress.go, seed.go
 //	moves         move.go, failover*.go, drain.go, plan.go
 //	disks         disk*.go, grow.go, snapshot*.go, backups.go, verify.go

@@ -14,7 +14,23 @@ type Failover struct {
 	Cause      string   `json:"cause,omitempty"`
 	Result     string   `json:"result,omitempty"` // the new host's report; empty until it arrives
 	Moments    []Moment `json:"moments"`          // in the order of the steps
+
+	TotalMS float64 `json:"total_ms,omitempty"` // without the wait for the first reply
 }
+
+// Total returns how long the failover took. It excludes the wait for the first reply, which lasts until a client sends
+// something. If the hosts' clocks make a step go backwards, that step has no length.
+func (f Failover) Total() (total time.Duration) {
+	for _, m := range f.Moments {
+		if m.What != Replied {
+			total = max(total, m.Time.Sub(f.Moments[0].Time))
+		}
+	}
+	return total
+}
+
+// Assess sets TotalMS.
+func (f *Failover) Assess() { f.TotalMS = float64(f.Total()) / float64(time.Millisecond) }
 
 // Moment is one step of a failover. Its time is from the clock of the host that observed it.
 type Moment struct {

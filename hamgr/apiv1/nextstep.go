@@ -93,10 +93,14 @@ func (s Status) fatalFailuresOf(guest ProtectionStatus) (list []risk) {
 		}
 	}
 	for _, l := range merged {
-		what := "it would not survive the failure of " + strings.Join(l.Nodes, " or ") + ": " + l.Why
-		list = append(list, risk{what, s.withReplacement(l.Do)})
+		list = append(list, risk{fatalFailure(l), s.withReplacement(l.Do)})
 	}
 	return list
+}
+
+// fatalFailure describes a limit in a clause about one of its guests.
+func fatalFailure(l core.Limit) string {
+	return "it would not survive the failure of " + strings.Join(l.Nodes, " or ") + ": " + l.Why
 }
 
 // withReplacement extends the remedy for a missing quorum by the case that a manager does not return.

@@ -11,7 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// The ways in which a guest can be down. guestState in the dashboard's words.js makes similar distinctions.
+// The ways in which a guest can be down.
 const (
 	downLost        = "lost"
 	downWaiting     = "waiting"

@@ -20,6 +20,9 @@ type NodeStatus struct {
 	Stays []string `json:"stays,omitempty"`
 	Stale bool     `json:"stale,omitempty"` // it comes from the last known state
 	*Room          // nil for a witness, and if the host has not responded
+
+	Verdict HostVerdict `json:"verdict,omitzero"`
+	Actions HostActions `json:"actions,omitzero"`
 }
 
 // Room is a host's total capacity, and the capacity that is free for replicas.
@@ -57,6 +60,9 @@ type ProtectionStatus struct {
 	OutdatedQEMU string `json:"outdated_qemu,omitempty"`
 	// PreferRemoved is the value of --prefer if that host has been removed. It has no effect until the host joins again.
 	PreferRemoved string `json:"prefer_removed,omitempty"`
+
+	Verdict GuestVerdict `json:"verdict,omitzero"` // only in the status of the cluster, like Actions
+	Actions GuestActions `json:"actions,omitzero"`
 }
 
 // Status is the cluster as one node sees it.
@@ -91,6 +97,8 @@ type Status struct {
 	EventsSince time.Time `json:"events_since,omitzero"`
 	// ReadOnly is set if the caller has read-only access.
 	ReadOnly bool `json:"read_only,omitempty"`
+
+	Summary *Summary `json:"summary,omitempty"`
 }
 
 // Unprotected is a running guest whose protection ended when it was last shut down.

@@ -18,7 +18,7 @@ func quorumAdvice(s State, v View) string {
 	switch {
 	case len(s.Nodes) == 2 && len(s.Hosts()) == 2:
 		return OneMoreVote
-	case len(e.candidates) > 0 && !s.AutoManagers:
+	case len(e.candidates) > 0 && !s.AutoManagers && whyNoDecisions(s, v, "") == "": // That command needs a leader.
 		return "run hamgr manager auto to let the cluster choose other managers"
 	case len(away) > 0:
 		return "start " + strings.Join(away, " and ")

@@ -1,6 +1,7 @@
 package commandtest
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -39,11 +40,17 @@ func LargeGuest(change func(*apiv1.ProtectionStatus)) apiv1.Status {
 	return s
 }
 
-// WithProblems fills in the problems of a handwritten status, unless it lists them.
+// WithProblems fills in the problems of a handwritten status, unless it lists them, and then its verdicts.
 func WithProblems(s apiv1.Status) apiv1.Status {
-	if s.Problems != nil {
-		return s
+	if s.Problems == nil {
+		s.Problems = problemsOf(s)
 	}
+	s.Nodes, s.Protections = slices.Clone(s.Nodes), slices.Clone(s.Protections)
+	s.Assess()
+	return s
+}
+
+func problemsOf(s apiv1.Status) []apiv1.Problem {
 	state := core.State{
 		Nodes: map[string]core.Node{}, Managers: map[string]string{},
 		Protections: map[string]core.Protection{}, Ended: map[string]core.Ended{},
@@ -65,6 +72,5 @@ func WithProblems(s apiv1.Status) apiv1.Status {
 		e.OlderDisks, e.OlderOn = o.Problem, o.Node
 		state.Ended[o.Domain] = e
 	}
-	s.Problems = s.Evaluate(state, time.Now())
-	return s
+	return s.Evaluate(state, time.Now())
 }
