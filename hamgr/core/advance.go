@@ -68,6 +68,7 @@ var owned = []struct {
 	{[]Phase{Protected}, func(p *Protection) { p.Moving, p.Degraded, p.Seed = false, "", SeedState{} }},
 	{[]Phase{Recovering}, func(p *Protection) { p.ColdStart, p.Starting = false, false }},
 	{[]Phase{Off}, func(p *Protection) { p.Spare.Complete = p.Spare.Complete && p.BootsSpare(p.Primary) }},
+	{[]Phase{Off}, func(p *Protection) { p.Transfer = Transfer{} }},
 	{[]Phase{Recovering, Lost}, func(p *Protection) { p.Former, p.Stopped, p.NotStarted = "", false, false }},
 	{[]Phase{Recovering, Lost, Off}, func(p *Protection) { p.Booted = false }},
 	{[]Phase{Solo, Syncing, Recovering, Lost, Off}, func(p *Protection) { p.Spare, p.Starts = Spare{}, 0; p.forgetRefusals() }},

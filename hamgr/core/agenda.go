@@ -1,6 +1,9 @@
 package core
 
-import "maps"
+import (
+	"cmp"
+	"maps"
+)
 
 // Nearly all guests of a large cluster are quiet: they are protected or off, and no rule has anything to say about them
 // for as long as their hosts are heard, however much time passes. They matter to the others only as replicas that a host
@@ -10,7 +13,7 @@ import "maps"
 type Agenda struct {
 	state    State
 	active   []string            // the guests that are in every excerpt
-	quiet    map[string][]string // the other guests, by primary and by backup host
+	quiet    map[string][]string // the other guests, by primary and by the host of their replica
 	members  map[string][]string // the guests of each anti-affinity group
 	replicas map[string]int      // of all guests, by backup host
 }
@@ -30,8 +33,8 @@ func NewAgenda(s State) *Agenda {
 			continue
 		}
 		a.quiet[p.Primary] = append(a.quiet[p.Primary], name)
-		if p.Backup != "" {
-			a.quiet[p.Backup] = append(a.quiet[p.Backup], name)
+		if host := cmp.Or(p.Backup, p.Spare.Node); host != "" {
+			a.quiet[host] = append(a.quiet[host], name)
 		}
 	}
 	for _, g := range s.ScaleGroups {

@@ -48,7 +48,9 @@ func TestNextStepOfAGuestThatIsOff(t *testing.T) {
 			p.Refused, p.RefusedAt = map[string]string{p.Primary: "br0 is missing"}, p.Since
 		},
 	} {
-		s := healthySituation(t, editG1(func(p *Protection) { p.Phase, p.Backup = Off, "" }), editG1(change))
+		s := healthySituation(t, editG1(change), editG1(func(p *Protection) {
+			p.Phase, p.Backup, p.Spare = Off, "", Spare{Node: "h2", Complete: true}
+		}))
 		if e, err := Explain(s.State, s.View, "g1"); err != nil || e.Next != want {
 			t.Errorf("got %q and %v, want %q", e.Next, err, want)
 		}

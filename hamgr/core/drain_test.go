@@ -176,14 +176,14 @@ func TestWhatStaysOnADrainedHost(t *testing.T) {
 	}
 }
 
-func TestDrainPlansOnlyRunningGuestsOfItsHost(t *testing.T) {
+func TestDrainPlansOnlyGuestsOfItsHost(t *testing.T) {
 	s := situationAfter(t, otherGuest("off", "h1", "", Off), otherGuest("lost", "h1", "", Lost),
 		otherGuest("far", "h2", "h3", Protected), otherGuest("replica", "h3", "h1", Protected))
 	var got []string
 	for _, plan := range NewPlanner(s.State, s.View).Drain(Node{Name: "h1"}) {
 		got = append(got, plan.Domain+" "+plan.From+" "+plan.To+" "+plan.Backup+plan.Stays+plan.NoReplica)
 	}
-	if want := "g1 h1 h2 h3, replica h3 h3 h2"; strings.Join(got, ", ") != want {
+	if want := "g1 h1 h2 h3, off h1 h2 , replica h3 h3 h2"; strings.Join(got, ", ") != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

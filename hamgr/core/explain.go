@@ -180,6 +180,10 @@ func doing(c Command, p Protection) string {
 		return "cancel the seed on " + c.Backup + ": " + c.Cause
 	case Assign:
 		return "copy its " + p.Mode.Copies() + " to " + c.Backup
+	case CopyOff:
+		return "copy its disks to " + c.Backup + " while it is off"
+	case CopyOffCancelled:
+		return "cancel the copy to " + c.Backup + ": " + c.Cause
 	case Released:
 		return "to give up its replica: " + c.Cause
 	case CopySwitched, CopyChosen:

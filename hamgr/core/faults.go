@@ -29,6 +29,7 @@ func (p Protection) Faults(now time.Time) []Fault {
 		Fault{Together, p.Primary, p.Together},
 		Fault{Start, p.Primary, p.startFailure()},
 		Fault{SeedFailed, p.Seed.Host, p.Seed.Failure()},
+		Fault{CopyOffFailed, p.Transfer.Host, p.Transfer.Failure()},
 	)
 	return slices.DeleteFunc(list, func(f Fault) bool { return f.Text == "" })
 }

@@ -21,7 +21,7 @@ const (
 )
 
 // historyKinds lists the kinds of events that are kept in the long-term history.
-var historyKinds = []Kind{FailOver, GiveBack, MarkLost, Restart, BootSpare, Reset, RestoreState}
+var historyKinds = []Kind{FailOver, GiveBack, MarkLost, Restart, BootSpare, Reset, RestoreState, MovedOff}
 
 // WithHistory sets Command.Keep if the command's event belongs in the long-term history, and Command.KeepEarlier in a
 // large cluster.

@@ -109,6 +109,12 @@ var guestRules = []rule[*Protection]{
 	{"a ready seed has no problem", func(p *Protection) bool {
 		return !p.Seed.Ready || p.Seed.Problem == ""
 	}},
+	{"a transfer belongs to a guest that is off, and goes to another host", func(p *Protection) bool {
+		return p.Transfer == Transfer{} || p.Phase == Off && p.Transfer.Host != "" && p.Transfer.Host != p.Primary
+	}},
+	{"a requested transfer is a move", func(p *Protection) bool {
+		return p.Transfer.Move || !p.Transfer.Requested && p.Transfer.Home == ""
+	}},
 
 	// Other copies of the disks.
 	{"a protected or lost guest has no resync source", func(p *Protection) bool {

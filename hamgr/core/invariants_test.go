@@ -23,7 +23,8 @@ func TestEachRuleRejectsAnIllegalState(t *testing.T) {
 		solo + `"bypass":{"closing":7}`, `"unbuffered":["bfd"],"bypass":{"closing":7}`,
 		`"wanted_mode":"buffer"`, `"wanted_mode":"restart"`, `"power":{"done":true,"abandoned":"x"}`,
 		off + `"output_fenced":false,"power":{"time":"2020-01-01T00:00:00Z"}`, `"domain":"g2"`, `"on_loss":"restart"`,
-		`"former_paused":true`, `"unfinished":"h3"`,
+		`"former_paused":true`, `"unfinished":"h3"`, `"transfer":{"host":"h3"}`,
+		off + `"output_fenced":false,"transfer":{"host":"h3","requested":true}`,
 	}
 	clusters := []string{
 		`"nodes":{"h1":{"reported":true},"h2":{"reported":true}}`, `"parts":{"h9":[]}`,

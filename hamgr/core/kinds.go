@@ -33,6 +33,14 @@ const (
 	Start    Kind = "start"     // off -> recovering, generation+1
 	Started  Kind = "started"   // off -> solo, same generation: the guest was started outside hamgr
 
+	// A guest that is off is copied or moved to Command.Backup; see transfer.go.
+	CopyOff          Kind = "copy-off"           // generation+1; with Command.Planned, the guest follows its disks
+	MoveOff          Kind = "move-off"           // generation+1; an operator requests a move
+	CopiedOff        Kind = "copied-off"         // the other host has a complete replica
+	MovedOff         Kind = "moved-off"          // generation+1; the other host is the primary
+	CopyOffFailed    Kind = "copy-off-failed"    // the leader decides about the next attempt
+	CopyOffCancelled Kind = "copy-off-cancelled" // generation+1
+
 	// Resized records that the guest's memory size has changed, or that it has got its first disk.
 	Resized Kind = "resized"
 

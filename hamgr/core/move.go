@@ -18,10 +18,12 @@ func cancelMove(_ *State, p *Protection, _ Command) (Event, bool, error) {
 	return e, true, nil
 }
 
-// MoveCommand returns the command that starts the move of a protected guest. If that is a Seed, the leader proposes
-// MoveTo once the seed is ready.
+// MoveCommand returns the command that starts the move of a guest. If that is a Seed, the leader proposes MoveTo
+// once the seed is ready.
 func (s State) MoveCommand(p Protection, to string, noSeed bool) Command {
 	switch {
+	case p.Phase == Off:
+		return propose(p, Command{Kind: MoveOff, Backup: to}).Command
 	case to == p.Backup:
 		return propose(p, Command{Kind: Move}).Command
 	case s.CanSeed(p) && !noSeed:

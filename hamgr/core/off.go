@@ -67,6 +67,7 @@ func start(_ State, p *Protection, c Command) (Event, error) {
 
 // started applies Started, which reports that the guest runs again.
 func started(_ State, p *Protection, _ Command) (Event, error) {
+	p.abandonTransfer()
 	p.forgetRefusals()
 	return Event{Node: p.Primary}, nil
 }

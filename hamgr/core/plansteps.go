@@ -84,6 +84,10 @@ func (m *Planner) reply(p Protection) (c Command) {
 		c = Command{Kind: FailOver, Planned: true, CannotEmit: true, KeepsDisks: keepsDisks}
 	case p.Seed.copying() && m.leader.view.alive(p.Seed.Host):
 		c = Command{Kind: Seeded, Backup: p.Seed.Host}
+	case p.Transfer.Active() && p.Transfer.Move:
+		c.Kind = MovedOff
+	case p.Transfer.Active():
+		c.Kind = CopiedOff
 	}
 	return propose(p, c).Command
 }
@@ -96,7 +100,7 @@ func (m *Planner) apply(c Command) bool {
 	}
 	m.recount(p, m.guest(c.Domain))
 
-	if plan := m.plans[c.Domain]; plan != nil && (c.Kind == Seed || c.Kind == Assign) {
+	if plan := m.plans[c.Domain]; plan != nil && slices.Contains([]Kind{Seed, Assign, CopyOff, MoveOff}, c.Kind) {
 		disks := p.Disks && (c.Backup != p.Keeper || !p.Seedable())
 		plan.Copies = append(plan.Copies, PlannedCopy{Host: c.Backup, Seed: c.Kind == Seed, Disks: disks})
 	}

@@ -29,7 +29,7 @@ func TestRebootSurvivesAFailover(t *testing.T) {
 		t.Errorf("got %+v, want the reboot done", got)
 	}
 	c.do(Command{Kind: ShutDown, KeepsReboot: true})
-	c.expect(view, "")
+	c.expect(view, CopyOff) // instead of a start
 }
 
 func TestPowerRequestEnds(t *testing.T) {
@@ -57,7 +57,7 @@ func TestPowerRequestEnds(t *testing.T) {
 				t.Errorf("got %+v, want pending: %v, done: %v", got, c.pending, c.done)
 			}
 			if cluster.guest().Phase == Off {
-				cluster.expect(timelineView("", 0), "")
+				cluster.expect(timelineView("", 0), CopyOff) // instead of a start
 				if err := cluster.try(reboot); !errors.Is(err, ErrWrongPhase) {
 					t.Errorf("got %v for a reboot of a guest that is off, want a refusal", err)
 				}

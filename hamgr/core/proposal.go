@@ -57,7 +57,7 @@ func (s State) Proposal(c Command) (Command, error) {
 // guest, the generation has changed, and the command is refused.
 func (s State) cancellation(c Command) (Command, error) {
 	p := s.Protections[c.Domain]
-	if !p.Moving && !p.moveNeedsReboot() {
+	if !p.Moving && !p.moveNeedsReboot() && !p.Transfer.Move {
 		return c, nil
 	}
 	if faults := s.faultsOn(p, p.Primary); len(faults) > 0 && p.Moving {
@@ -69,6 +69,10 @@ func (s State) cancellation(c Command) (Command, error) {
 	}
 
 	c.Kind, c.Cause, c.Home = MoveFailed, "cancelled "+c.Cause, p.Move.Home
+	if p.Transfer.Move {
+		c.Kind = CopyOffCancelled
+		return c, s.Understood(c)
+	}
 	return c, nil
 }
 

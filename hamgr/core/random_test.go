@@ -130,6 +130,8 @@ func (r *randomSite) varyGuest(p Protection) Protection {
 		func() { p.Booted = true },
 		func() { p.Phase = Syncing },
 		without(Solo), without(Recovering), without(Lost), without(Off),
+		func() { without(Off)(); p.Spare = Spare{Node: other, Complete: true} },
+		func() { without(Off)(); p.Transfer = Transfer{Host: other} },
 	} {
 		if r.rarely() {
 			change()

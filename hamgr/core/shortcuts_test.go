@@ -52,7 +52,8 @@ func TestAgendaOmitsOnlyQuietGuests(t *testing.T) {
 		want  string
 	}{
 		"protected":                {s, ""},
-		"off":                      {guest(off), ""},
+		"off":                      {guest(func(p *Protection) { off(p); p.Spare = Spare{Node: "h01", Complete: true} }), ""},
+		"off without a replica":    {guest(off), "g00000"},
 		"syncing":                  {guest(func(p *Protection) { p.Phase = Syncing }), "g00000"},
 		"unconfirmed":              {guest(func(p *Protection) { p.Provisional = true }), "g00000"},
 		"paused for a time":        {guest(func(p *Protection) { p.Alone = time.Time{}.Add(-time.Hour) }), "g00000"},

@@ -20,8 +20,8 @@ type Spare struct {
 	Complete  bool   `json:"complete,omitempty"`   // the guest is off, and the replica has all its writes, flushed
 	Unclean   bool   `json:"unclean,omitempty"`    // it is not crash-consistent; see CopyUnclean
 
-	// CompleteAt is the generation of a start that began while the replica was complete. It has no meaning in any other
-	// generation. Command.Spare of Start sets it to ask for that record.
+	// CompleteAt is the generation of a start that began while the replica was complete. Any other value only shows
+	// that the generation has been raised since. Command.Spare of Start sets it to ask for that record.
 	CompleteAt uint64 `json:"complete_at,omitempty"`
 }
 

@@ -35,6 +35,7 @@ func bootSpare(s State, p *Protection, c Command) (Event, error) {
 		return Event{}, fmt.Errorf("%w: %s may still have a copy of %q, which takes precedence",
 			ErrWrongPhase, former, p.Domain)
 	}
+	p.abandonTransfer()
 	p.Former, p.Keeper = p.giveTo(p.Spare.Node), ""
 	p.forgetRefusals()
 	p.Stopped, p.NotStarted, p.Booted = false, false, false

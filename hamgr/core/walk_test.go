@@ -141,6 +141,8 @@ func likelyKinds(p Protection) []Kind {
 		return []Kind{BootSpare}
 	case p.Phase == Off && len(p.Diverged) > 0:
 		return []Kind{CopyChosen, CopySwitched}
+	case p.Transfer.Host != "":
+		return []Kind{CopiedOff, MovedOff, CopyOffFailed, CopyOffCancelled, MoveCancelled, CopyOff}
 	case p.Phase == Off && p.Spare.Complete:
 		return []Kind{Start}
 	}
@@ -151,7 +153,7 @@ func likelyKinds(p Protection) []Kind {
 		Protected:  {FailOver, FailOver, Move, Seed, WantMode, StopRequested},
 		Recovering: {Restored, MarkLost, FailoverConfirmed, RunsUnflushed},
 		Lost:       {Restored, GiveBack, SpareFound, Diverged},
-		Off:        {Started, SpareFound},
+		Off:        {Started, SpareFound, SpareFound, CopyOff, MoveOff},
 	}[p.Phase]
 }
 
