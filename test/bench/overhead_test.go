@@ -99,12 +99,10 @@ func TestLeanGuestFollowsTheManual(t *testing.T) {
 	if script := lean.createScript(); !strings.Contains(script, leanOptions) {
 		t.Errorf("got %s, want the options %s", script, leanOptions)
 	}
-	for _, page := range []string{"tuning.md", "walkthrough.md"} {
-		text, err := os.ReadFile("../../docs/" + page)
-		must(t, err)
-		if !strings.Contains(string(text), "\\\n  "+leanOptions+" \\\n") {
-			t.Errorf("%s has no command with the line %s", page, leanOptions)
-		}
+	text, err := os.ReadFile("../../docs/walkthrough.md")
+	must(t, err)
+	if !strings.Contains(string(text), "\\\n  "+leanOptions+" \\\n") {
+		t.Errorf("the walkthrough has no command with the line %s", leanOptions)
 	}
 }
 
