@@ -18,7 +18,12 @@ import (
 // TestConfirm checks that a user must confirm before a guest loses something, and that "no" changes nothing. Scripts
 // are not asked.
 func TestConfirm(t *testing.T) {
-	lost := commandtest.Protection(core.Lost, 1, nil)
+	s := commandtest.Protection(core.Lost, 1, nil)
+	off := s.Protections[0]
+	off.Domain, off.Primary, off.Phase, off.Spare = "db1", "h4", core.Off, core.Spare{Node: "h2", Complete: true}
+	s.Protections = append(s.Protections, off)
+	s.Nodes = commandtest.ThreeHosts(core.Lost, "h1", "").Nodes
+	s.Nodes = append(s.Nodes, apiv1.NodeStatus{Node: core.Node{Name: "h4"}, State: "silent"})
 	for _, c := range []struct {
 		typed string
 		code  int
@@ -32,6 +37,7 @@ func TestConfirm(t *testing.T) {
 		{"", 0, "", "POST /v1/nodes/h3/drain", []string{"drain", "--yes"}},
 		{"", 0, "", "POST /v1/nodes/h3/drain", []string{"drain", "h3"}},
 		{"n\n", 1, "since its last checkpoint", "POST /v1/protections/web1/failover", []string{"failover", "web1", "--now"}},
+		{"n\n", 1, "so db1 will boot on h2", "POST /v1/protections/db1/failover", []string{"start", "db1"}},
 		{"n\n", 1, "stale copy of its disks", "POST /v1/protections/web1/failover", []string{"start", "web1", "--lose-newer-writes"}},
 		{"n\n", 1, "may be the only copy", "DELETE /v1/protections/web1", []string{"unprotect", "web1", "--force"}},
 		{"n\n", 1, "may be the only copy", "DELETE /v1/protections/web1", []string{"unprotect", "web1"}},
@@ -46,7 +52,7 @@ func TestConfirm(t *testing.T) {
 			root.SetIn(tty)
 			return a.Run(ctx, root, args)
 		})
-		n.Answers["GET /v1/status"] = []any{lost}
+		n.Answers["GET /v1/status"] = []any{s}
 		n.Answers["POST /v1/nodes/h3/drain"] = []any{map[string]any{}}
 		n.Answers["GET /v1/nodes/h3/drain"] = []any{apiv1.Drained{Empty: true}}
 		said := make(chan string)

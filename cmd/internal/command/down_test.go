@@ -32,12 +32,3 @@ func TestWarnIfDown(t *testing.T) {
 		}
 	}
 }
-
-func TestMarkedPhase(t *testing.T) {
-	p := commandtest.Protection(core.Protected, 1, nil).Protections[0]
-	for mark, want := range map[string]string{"": "protected", "at risk": "protected (at risk)"} {
-		if got := MarkedPhase(p, mark); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}

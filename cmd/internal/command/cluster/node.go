@@ -107,7 +107,9 @@ func roleCell(n apiv1.NodeStatus) string {
 	case n.Manager:
 		text = "manager"
 	}
-	if n.Drained {
+	if n.Drained && len(n.Verdict.Left) > 0 {
+		text += ", draining"
+	} else if n.Drained {
 		text += ", drained"
 	}
 	if n.Reported {
@@ -150,6 +152,8 @@ func PrintManagers(a *command.App, m apiv1.Managers, done string) error {
 		note := "Managers are selected manually. Run hamgr manager auto to let the cluster select them."
 		if m.Automatic {
 			note = "Managers are selected automatically."
+		} else if m.Stale != nil { // hamgr manager auto needs a leader.
+			note = "Managers are selected manually."
 		}
 		fmt.Fprintln(a.ErrOut, a.WithProgramName(note))
 	}

@@ -50,7 +50,7 @@ guest's host is unreachable or a dependency fails, the command continues and exi
 			case p.Waiting != "", p.Phase == core.Lost:
 				return nil
 			case p.Phase == core.Off:
-				return a.confirmBootOnBackup(cmd, p.Protection)
+				return confirmBootOnBackup(cmd, p)
 			}
 			return apiv1.Failure(apiv1.CodeConflict, command.SeeExplain(p.Domain),
 				"cannot start %s: it is already %s on %s", p.Domain, p.Phase, p.Primary)
@@ -72,14 +72,9 @@ guest's host is unreachable or a dependency fails, the command continues and exi
 
 // confirmBootOnBackup prompts if a guest that is off would boot on its backup host because its own host is unreachable.
 // hamgr cannot tell whether that host is dead or only disconnected.
-func (a *app) confirmBootOnBackup(cmd *cobra.Command, p core.Protection) error {
-	nodes, err := a.Client().Nodes(cmd.Context())
-	unreachable := slices.ContainsFunc(nodes, func(n apiv1.NodeStatus) bool {
-		return n.Name == p.Primary && n.State == "silent"
-	})
-	if err != nil || !unreachable || !p.Spare.Complete { // without a complete replica, it cannot boot elsewhere
-		return err
+func confirmBootOnBackup(cmd *cobra.Command, p apiv1.ProtectionStatus) error {
+	if start := p.Actions.Start; start.Warning != "" {
+		return command.Confirm(cmd, "%s.", start.Warning)
 	}
-	return command.Confirm(cmd, "%s is unreachable, so %s will boot on %s. Make sure that it is not running on %[1]s.",
-		p.Primary, p.Domain, p.Spare.Node)
+	return nil
 }

@@ -1,7 +1,11 @@
 package move
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
 )
 
 func (a *app) undrain() *cobra.Command {
@@ -21,7 +25,22 @@ and networks again, and ends their probation.`,
 			if err := a.Client().Undrain(cmd.Context(), args[0]); err != nil {
 				return err
 			}
-			return a.Printf(map[string]string{"node": args[0], "state": "in use"}, "%s is back in service\n", args[0])
+			return a.reportUndrained(cmd.Context(), args[0])
 		},
 	}
+}
+
+// reportUndrained says that a host is back in service, unless it is down.
+func (a *app) reportUndrained(ctx context.Context, host string) error {
+	ctx, cancel := context.WithTimeout(ctx, command.LookupTimeout)
+	defer cancel()
+	result := map[string]string{"node": host, "state": "in use"}
+	nodes, _ := a.Client().Nodes(ctx) // The host has been undrained in any case.
+	for _, n := range nodes {
+		if why := n.Unavailable(); n.Name == host && why != "" {
+			result["warning"] = why
+			return a.Printf(result, "%s is no longer drained, but %s\n", host, why)
+		}
+	}
+	return a.Printf(result, "%s is back in service\n", host)
 }

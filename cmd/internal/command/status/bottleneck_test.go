@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/commandtest"
 )
 
 func TestStatusNamesTheBottleneck(t *testing.T) {
@@ -19,7 +19,8 @@ func TestStatusNamesTheBottleneck(t *testing.T) {
 	} {
 		p := apiv1.ProtectionStatus{Stats: &apiv1.Stats{Bottleneck: bottleneck}}
 		p.Domain, p.Backup, p.Phase = "db1", "h2", core.Protected
-		if got := command.MarkedPhase(p, ""); got != "protected (slowed: "+string(bottleneck)+")" {
+		s := commandtest.WithProblems(apiv1.Status{Leader: "h1", Index: 1, Protections: []apiv1.ProtectionStatus{p}})
+		if got := guestRow(s.Protections[0], false)[3]; got != "protected (slowed: "+string(bottleneck)+")" {
 			t.Errorf("got the phase %q for %s", got, bottleneck)
 		}
 		for _, p.Stats.Throttled = range []bool{false, true} {

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/safetext"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // This file prints hamgr status for one guest. The guest runs on its primary host and is replicated to its backup host.
@@ -37,10 +38,9 @@ func describeCheckpoints(p apiv1.ProtectionStatus) string {
 func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide bool) {
 	down := s.Outages(p.Domain)
 	showDown(w, down)
-	mark := command.Marks(s)[p.Domain]
-	phase, duration := shownPhase(p, mark, down)
-	if wide && p.Waiting == "" {
-		phase, duration = shownPhase(p, mark, nil)
+	phase, duration := p.Verdict.Text, lasting(p.Verdict)
+	if wide && p.Verdict.Down() && p.Waiting == "" {
+		phase, duration = p.PhaseText(), command.Since(p.Since)
 	}
 	if duration != "" {
 		phase += ", for " + duration
@@ -55,6 +55,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 			[]string{"memory", fmt.Sprintf("%d MiB", p.Memory>>20)})
 	}
 	for _, row := range [][]string{
+		{"pending", describePending(p)},
 		{"unbuffered", describeUnbuffered(p)},
 		{"accepted risks", strings.Join(p.Accept, ", ")},
 		{"pinned backup", p.Pinned},
@@ -284,4 +285,12 @@ func describeInput(stats apiv1.Stats) string {
 		text += fmt.Sprintf("; %d replayed after the last failover", replayed)
 	}
 	return text
+}
+
+func describePending(p apiv1.ProtectionStatus) string {
+	if p.Verdict.Pending == "" {
+		return ""
+	}
+	return fmt.Sprintf("a %s, for %s; to withdraw it, run hamgr %[1]s --cancel %[3]s",
+		p.Verdict.Pending, command.Since(p.Power.Time), shell.Arg(p.Domain))
 }

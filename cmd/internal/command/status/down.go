@@ -15,25 +15,23 @@ func showDown(w io.Writer, down apiv1.Outages) {
 	}
 }
 
-// shownPhase returns a guest's phase for people, and how long it has lasted. The duration is empty if it is unknown.
-func shownPhase(p apiv1.ProtectionStatus, mark string, down apiv1.Outages) (phase, duration string) {
-	o, isDown := down[p.Domain]
-	switch {
-	case !isDown:
-		return command.MarkedPhase(p, mark), command.Since(p.Since)
-	case o.Since.IsZero():
-		return o.State(), ""
+// lasting returns how long a guest has been in its condition, or "" if that is unknown.
+func lasting(v apiv1.GuestVerdict) string {
+	if v.Since.IsZero() {
+		return ""
 	}
-	return o.State(), command.Since(o.Since)
+	return command.Since(v.Since)
 }
 
 // wideMark returns the WARNING column. It is the only one that shows an outage, because scripts read PHASE.
-func wideMark(p apiv1.ProtectionStatus, mark string, down apiv1.Outages) string {
-	switch o, isDown := down[p.Domain]; {
-	case !isDown, p.Waiting != "":
-		return mark
-	case o.Certain:
-		return "down"
+func wideMark(v apiv1.GuestVerdict, waiting string) string {
+	switch {
+	case waiting != "":
+		return "waiting"
+	case v.Down(), v.Condition == apiv1.GuestAtRisk:
+		return string(v.Condition)
+	case v.Degraded:
+		return string(apiv1.GuestDegraded)
 	}
-	return "may be down"
+	return ""
 }

@@ -108,7 +108,7 @@ func TestDetailsOpenWithTheOutage(t *testing.T) {
 	wantOutput(t, n, "status y", `warning: y is down \(waiting\)\n.*down \(waiting\), for 1h0m\d+s\nreason +both`)
 	wantOutput(t, n, "status x", `warning: x may be down .*\nreason +h1 cannot reach h2\n`)
 	wantOutput(t, n, "status z", `warning: z is down \(lost\).*\nphase +lost, for 3h0m`)
-	lost, err := lastKnown(*s, "z")
+	lost, err := lastKnown(commandtest.WithProblems(*s), "z")
 	var terminal strings.Builder
 	if showDetails(&terminal, lost, *s, false); err != nil || !strings.Contains(terminal.String(), " down (lost), for") {
 		t.Errorf("got %v and\n%s\nwant the outage as the phase on a terminal", err, &terminal)

@@ -24,10 +24,9 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 
 	var rows [][]string
 	notes := down.First(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
-	marked := command.Marks(s.Status)
 	downFirst := func(a, b apiv1.ProtectionStatus) int { return down.Compare(a.Domain, b.Domain) }
 	for _, p := range slices.SortedStableFunc(slices.Values(s.Protections), downFirst) {
-		rows = append(rows, guestRow(p, marked[p.Domain], down, wide))
+		rows = append(rows, guestRow(p, wide))
 		for _, note := range guestNotes(p) {
 			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: note})
 		}
@@ -86,12 +85,10 @@ func showWarnings(w io.Writer, s apiv1.Status) {
 }
 
 // guestRow returns the table row of a protected guest.
-func guestRow(p apiv1.ProtectionStatus, mark string, down apiv1.Outages, wide bool) []string {
+func guestRow(p apiv1.ProtectionStatus, wide bool) []string {
 	if !wide {
-		phase, duration := shownPhase(p, mark, down)
-		return []string{p.Domain, p.Primary, p.Backup, phase, string(p.Mode), duration}
+		return []string{p.Domain, p.Primary, p.Backup, p.Verdict.Text, string(p.Mode), lasting(p.Verdict)}
 	}
-	mark = wideMark(p, mark, down)
 	pause, dirty, held := "", "", ""
 	if stats := p.Stats; stats != nil && stats.Function != nil {
 		held = fmt.Sprint(stats.Held)
@@ -99,8 +96,8 @@ func guestRow(p apiv1.ProtectionStatus, mark string, down apiv1.Outages, wide bo
 		pause, dirty, held = fmt.Sprintf("%.1fms", stats.PauseP50), fmt.Sprint(stats.DirtyP50), fmt.Sprint(stats.Held)
 	}
 	return []string{
-		p.Domain, p.Primary, p.Backup, command.PhaseCell(p), fmt.Sprint(p.Generation), epochCell(p),
-		pause, dirty, held, command.Since(p.Since), string(p.Mode), strings.ReplaceAll(mark, " ", "-"),
+		p.Domain, p.Primary, p.Backup, p.PhaseText(), fmt.Sprint(p.Generation), epochCell(p),
+		pause, dirty, held, command.Since(p.Since), string(p.Mode), wideMark(p.Verdict, p.Waiting),
 	}
 }
 
@@ -142,10 +139,12 @@ func hostNote(n apiv1.NodeStatus) string {
 		return ""
 	}
 	var states []string
-	if (n.State != "alive" && n.State != "unknown") || n.Witness {
+	if n.Unavailable() != "" || n.Witness {
 		states = append(states, n.Condition())
 	}
-	if n.Drained {
+	if left := len(n.Verdict.Left); n.Drained && left > 0 {
+		states = append(states, fmt.Sprintf("draining (%d left)", left))
+	} else if n.Drained {
 		states = append(states, "drained")
 	}
 	if n.Leaving {

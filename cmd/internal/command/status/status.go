@@ -108,7 +108,7 @@ func (a *app) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 		}
 		return a.Print(&p, func(w io.Writer) {
 			showDetails(w, p, s, a.Wide)
-			if !watch && s.Stale == nil && len(s.Outages(p.Domain)) == 0 {
+			if !watch && s.Stale == nil && !p.Verdict.Down() {
 				guest.ShowTuningHint(cmd.Context(), a.App, w, p.Protection)
 			}
 		})

@@ -38,7 +38,7 @@ func TimelineSVG(f apiv1.Failover) string {
 	if total > 0 {
 		y += row
 		line(16, y, `font-weight="bold"`, "total")
-		line(left, y, `font-weight="bold"`, formatMS(total))
+		line(left, y, `font-weight="bold"`, formatMS(f.Total()))
 	}
 
 	const frame = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="14">
