@@ -8,25 +8,80 @@ import (
 	"github.com/hamgr/hamgr/test/surface/inside"
 )
 
-func (l *list) commandsPage() string {
-	m := newMarkdown("Command reference")
-	m.block("This page contains the help of every command. `hamgr help COMMAND` and the man pages show the same text.")
-	programs := []string{"hamgr", "hamgr-dhcp", "hamgr-nat"}
-	remote := subcommands(l.programs["hamgr-client"].Root)
-	var rows [][]string
-	for _, c := range l.programs["hamgr"].Root.Commands {
-		available := "no"
-		if slices.Contains(remote, strings.TrimPrefix(c.Path, "hamgr ")) {
-			available = "yes"
+// commonFlagUses is the number of commands from which a flag that is the same in all of them is described only once.
+const commonFlagUses = 3
+
+// commandPage writes the help of commands, and omits what it would repeat.
+type commandPage struct {
+	*markdown
+	uses      map[inside.Flag]int
+	canonical map[string]string // by long help: the shortest path of a command that has it
+}
+
+func newCommandPage(root inside.Command) commandPage {
+	p := commandPage{newMarkdown("Command reference"), map[inside.Flag]int{}, map[string]string{}}
+	for queue := []inside.Command{root}; len(queue) > 0; queue = append(queue[1:], queue[0].Commands...) {
+		c := queue[0]
+		if c.Long != "" {
+			if p.canonical[c.Long] != "" {
+				continue
+			}
+			p.canonical[c.Long] = c.Path
 		}
-		rows = append(rows, []string{linkTo(c.Path), escape(c.Short), available})
+		for _, f := range c.Flags {
+			p.uses[f]++
+		}
 	}
-	m.table([]string{"Command", "Description", "Also in `hamgr-client`"}, rows)
-	m.block("The network functions " + linkTo(programs[1]) + " and " + linkTo(programs[2]) + " are separate programs.")
-	for _, name := range programs {
-		writeCommand(m, l.programs[name].Root)
+	return p
+}
+
+func (l *list) commandsPage() string {
+	root := l.programs["hamgr"].Root
+	p := newCommandPage(root)
+	p.block("`hamgr help COMMAND` and the man pages show the same text. `hamgr-client` lacks the commands marked (host).")
+	p.writeIndex(root, subcommands(l.programs["hamgr-client"].Root))
+	p.block("The network functions " + linkTo("hamgr-dhcp") + " and " + linkTo("hamgr-nat") + " are separate programs.")
+	p.writeCommonFlags()
+	for _, name := range []string{"hamgr", "hamgr-dhcp", "hamgr-nat"} {
+		p.writeCommand(l.programs[name].Root)
 	}
-	return m.String()
+	return p.String()
+}
+
+// writeIndex lists the commands by group. remote names those that hamgr-client has.
+func (p commandPage) writeIndex(root inside.Command, remote []string) {
+	var titles []string
+	entries := map[string]string{}
+	for i, name := range subcommands(root) {
+		c := root.Commands[i]
+		title, mark := cmp.Or(c.Group, "Other"), ""
+		if !slices.Contains(remote, name) {
+			mark = " (host)"
+		}
+		titles = append(titles, title)
+		entries[title] += "- " + linkTo(c.Path) + mark + ": " + escape(c.Short) + "\n"
+	}
+	for _, title := range slices.Compact(titles) {
+		p.block(title + ":")
+		p.block(entries[title])
+	}
+}
+
+var flagColumns = []string{"Flag", "Default", "Description"}
+
+func (p commandPage) isCommon(f inside.Flag) bool { return p.uses[f] >= commonFlagUses }
+
+func (p commandPage) writeCommonFlags() {
+	var common []inside.Flag
+	for f := range p.uses {
+		if p.isCommon(f) {
+			common = append(common, f)
+		}
+	}
+	rows := flagRows(common)
+	slices.SortFunc(rows, slices.Compare)
+	p.block("## Common flags")
+	p.table(flagColumns, rows)
 }
 
 // subcommands returns the names of the commands directly below c.
@@ -40,36 +95,47 @@ func subcommands(c inside.Command) (names []string) {
 // takesArguments reports whether the command's usage has required arguments.
 func takesArguments(c inside.Command) bool { return strings.Contains(c.Usage, "<") }
 
-func writeCommand(m *markdown, c inside.Command) {
+func (p commandPage) writeCommand(c inside.Command) {
 	depth := strings.Count(c.Path, " ")
-	m.block(strings.Repeat("#", max(2, depth+1)) + " " + c.Path)
-	m.block(escape(c.Short) + ".")
-	if strings.HasSuffix(c.Path, " completion") { // The help below it is cobra's own, and long.
-		m.code("text", c.Path+" <"+strings.Join(subcommands(c), "|")+">")
+	p.block(strings.Repeat("#", max(2, depth+1)) + " " + c.Path)
+	if same := p.canonical[c.Long]; same != "" && same != c.Path {
+		p.block("The same as " + linkTo(same) + ".")
 		return
 	}
-	var usage []string
-	if len(c.Commands) == 0 || takesArguments(c) {
-		usage = append(usage, c.Usage)
+	if strings.HasSuffix(c.Path, " completion") { // The help below it is cobra's own, and long.
+		p.code("text", c.Path+" <"+strings.Join(subcommands(c), "|")+">")
+		return
 	}
-	if len(c.Commands) > 0 {
-		usage = append(usage, c.Path+" <command> [flags]")
+	if usage := strings.Replace(c.Usage, " [flags]", "", 1); usage != c.Path {
+		p.code("text", usage)
 	}
-	m.code("text", strings.Join(usage, "\n"))
 	if len(c.Aliases) > 0 {
-		m.block("Aliases: `" + strings.Join(c.Aliases, "`, `") + "`")
+		p.block("Aliases: `" + strings.Join(c.Aliases, "`, `") + "`")
 	}
-	writeHelp(m, c.Long)
-	if depth == 0 && len(c.Flags) > 0 {
-		m.block("Global flags:")
+	writeHelp(p.markdown, cmp.Or(c.Long, c.Short+".")) // As in the terminal, the long help replaces the summary.
+	if depth == 0 {
+		p.block("Global flags:")
 	}
-	m.table([]string{"Flag", "Default", "Description"}, flagRows(c.Flags))
-	if c.Example != "" {
-		m.block("Examples:")
-		m.code("sh", unindent(c.Example))
+	p.writeFlags(c.Flags)
+	if example := unindent(c.Example); example != "" && example != c.Path {
+		p.code("sh", example)
 	}
 	for _, sub := range c.Commands {
-		writeCommand(m, sub)
+		p.writeCommand(sub)
+	}
+}
+
+// writeFlags describes a command's own flags, and names the common ones.
+func (p commandPage) writeFlags(flags []inside.Flag) {
+	p.table(flagColumns, flagRows(slices.DeleteFunc(slices.Clone(flags), p.isCommon)))
+	var names []string
+	for _, f := range flags {
+		if p.isCommon(f) {
+			names = append(names, codeSpan("--"+f.Name))
+		}
+	}
+	if len(names) > 0 {
+		p.block("[Common](#common-flags): " + strings.Join(names, ", "))
 	}
 }
 

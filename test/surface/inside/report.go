@@ -3,6 +3,7 @@ package inside
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,9 +25,10 @@ type Report struct {
 // Command is the help of a visible command.
 type Command struct {
 	Path, Usage, Short, Long, Example string
+	Group                             string // its heading in the help of its parent; may be empty
 	Aliases                           []string
-	Flags                             []Flag // without those that it inherits
-	Commands                          []Command
+	Flags                             []Flag    // without those that it inherits
+	Commands                          []Command // by group
 }
 
 // Flag is a visible flag. Value is the placeholder for its argument, and is empty for a switch.
@@ -72,7 +74,7 @@ func printReport(root *cobra.Command) error {
 func describe(c *cobra.Command) Command {
 	out := Command{
 		Path: c.CommandPath(), Usage: c.UseLine(), Aliases: c.Aliases,
-		Short: c.Short, Long: c.Long, Example: c.Example,
+		Short: c.Short, Long: c.Long, Example: c.Example, Group: c.GroupID,
 	}
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
@@ -83,9 +85,11 @@ func describe(c *cobra.Command) Command {
 			Name: f.Name, Shorthand: f.Shorthand, Value: value, Default: f.DefValue, Usage: usage,
 		})
 	})
-	for _, sub := range c.Commands() {
-		if sub.IsAvailableCommand() {
-			out.Commands = append(out.Commands, describe(sub))
+	for _, group := range append(slices.Clone(c.Groups()), &cobra.Group{}) {
+		for _, sub := range c.Commands() {
+			if sub.IsAvailableCommand() && sub.GroupID == group.ID {
+				out.Commands = append(out.Commands, describe(sub))
+			}
 		}
 	}
 	return out
