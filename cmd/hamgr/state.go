@@ -48,7 +48,7 @@ lost, keep hamgr running and use hamgr cluster recover.`,
 				return err
 			}
 			if args[0] == "-" {
-				_, err = a.Out.Write(data)
+				_, err = a.Stdout().Write(data)
 				return err
 			}
 			if err := saved.Write(args[0], data); err != nil {

@@ -24,6 +24,9 @@ func (l *list) isAt(s *source, n ast.Node, position string) bool {
 
 // output lists what a command prints with -o json. Its code is the function at the position.
 func (l *list) output(path, position string) {
+	if s := l.pkg("cmd/internal/jsonerror"); s != nil { // Older releases lack it.
+		l.json("output "+path+" -o json", "", s.Scope().Lookup("Document").Type())
+	}
 	ofCommands := func(s *source) bool {
 		return slices.ContainsFunc(s.Imports(), func(p *types.Package) bool {
 			return p.Path() == "github.com/spf13/cobra"

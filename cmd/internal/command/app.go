@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/cmd/internal/jsonerror"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/internal/days"
@@ -40,6 +41,7 @@ type App struct {
 	OnStale func(warning string) // called for a response that may be out of date; nil to ignore that
 	tooOld  uint32               // set atomically after the warning about a daemon below core.MinLevel; an App is copied
 	running *cobra.Command       // nil until the command line has been parsed; errors until then are usage errors
+	printed bool                 // Out has received a JSON document or raw data, so no error may follow there
 	URL     string               // the value of --url
 	as      string               // the value of --as, a client certificate file
 	Format  string               // the value of --output
@@ -62,6 +64,7 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 	}
 
 	acceptDays(root)
+	groupByTask(root) // for the generator of the command reference
 	root.SetArgs(args)
 	root.SetOut(a.Out)
 	root.SetErr(a.ErrOut)
@@ -71,7 +74,10 @@ func (a *App) Run(ctx context.Context, root *cobra.Command, args []string) int {
 		return 0
 	}
 	a.OnStale = nil // Requests that only explain the error must not add a warning to it.
-	return a.Fail(plainUsageError(c, err), c.CommandPath())
+	if a.running == nil && jsonerror.Wanted(args) {
+		a.Format = "json"
+	}
+	return a.report(plainUsageError(c, err), c.CommandPath(), a.JSON() && !a.printed)
 }
 
 // Main runs the process's command line until it ends or is interrupted, and exits with its exit code.

@@ -124,7 +124,15 @@ func Plural(n int, noun string) string {
 
 // PrintJSON prints v, on one line if indent is empty. It escapes the control and formatting characters that
 // encoding/json passes through. The decoded values stay the same.
-func (a *App) PrintJSON(v any, indent string) error {
+func (a *App) PrintJSON(v any, indent string) error { return writeJSON(a.Stdout(), v, indent) }
+
+// Stdout returns standard output for a JSON document or raw data. Later errors are reported on standard error only.
+func (a *App) Stdout() io.Writer {
+	a.printed = true
+	return a.Out
+}
+
+func writeJSON(w io.Writer, v any, indent string) error {
 	var plain, out strings.Builder
 	e := json.NewEncoder(&plain)
 	e.SetIndent("", indent)
@@ -140,7 +148,7 @@ func (a *App) PrintJSON(v any, indent string) error {
 			fmt.Fprintf(&out, `\u%04x`, unit)
 		}
 	}
-	_, err := io.WriteString(Unfiltered(a.Out), out.String()) // A SafeWriter would wrap it.
+	_, err := io.WriteString(Unfiltered(w), out.String()) // A SafeWriter would wrap it.
 	return err
 }
 

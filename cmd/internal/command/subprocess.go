@@ -20,7 +20,7 @@ const commandGrace = 30 * time.Second
 func (a *App) RunCommand(ctx context.Context, argv []string, environment ...string) error {
 	c := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	c.Env = append(os.Environ(), environment...)
-	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Out, Unfiltered(a.ErrOut)
+	c.Stdin, c.Stdout, c.Stderr = os.Stdin, a.Stdout(), Unfiltered(a.ErrOut)
 	c.Cancel, c.WaitDelay = func() error { return c.Process.Signal(syscall.SIGTERM) }, commandGrace
 	err := c.Run()
 	if err == nil {

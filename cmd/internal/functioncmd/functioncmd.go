@@ -4,6 +4,7 @@ package functioncmd
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log"
 	"os"
@@ -12,6 +13,9 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/jsonerror"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 // New returns a program's root command, with the subcommands serve and check. load reads the configuration file,
@@ -57,10 +61,21 @@ func ConfigPath(cmd *cobra.Command) string { return cmd.Flag("config").Value.Str
 func Main(root *cobra.Command) {
 	log.SetFlags(0) // systemd's journal adds timestamps
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := root.ExecuteContext(ctx)
+	code := run(ctx, root, os.Args[1:])
 	stop()
-	if err != nil {
-		fmt.Fprintf(os.Stderr, "%s: %s\n", root.Name(), strings.ReplaceAll(err.Error(), "\n", "; "))
-		os.Exit(1)
+	os.Exit(code)
+}
+
+func run(ctx context.Context, root *cobra.Command, args []string) int {
+	root.SetArgs(args)
+	err := root.ExecuteContext(ctx)
+	if err == nil {
+		return 0
 	}
+	e := apiv1.Error{Code: apiv1.CodeFailed, Message: strings.ReplaceAll(err.Error(), "\n", "; ")}
+	if jsonerror.Wanted(args) {
+		_ = json.NewEncoder(root.OutOrStdout()).Encode(jsonerror.Document{Error: e}) // The text below still reports it.
+	}
+	fmt.Fprintf(root.ErrOrStderr(), "%s: %s\n", root.Name(), e.Message)
+	return 1
 }

@@ -28,10 +28,6 @@ detail is invalid-config.`,
 			ctx, cancel := context.WithTimeout(cmd.Context(), reloadTimeout)
 			defer cancel()
 			r, err := a.Client().Reload(ctx)
-			if detail := apiv1.DetailOf(err); detail == apiv1.DetailInvalidConfig && a.JSON() {
-				// The exit code alone does not tell a script that the file is at fault.
-				_ = a.PrintJSON(map[string]any{"error": apiv1.AsError(err).WithDetail(detail)}, "  ")
-			}
 			if err != nil {
 				return err
 			}

@@ -37,7 +37,7 @@ func TestReloadTellsScriptsOfAnInvalidFile(t *testing.T) {
 		code, out, _ := n.Hamgr(t, "reload", "-o", "json")
 		var got struct{ Error apiv1.Error }
 		_ = json.Unmarshal([]byte(out), &got)
-		if code != 1 || got.Error.Detail != want || (out == "") != (want == "") {
+		if code != 1 || got.Error.Detail != want || got.Error.Code != answer.Code {
 			t.Errorf("%v: got %d and %q, want 1 and the detail %q", answer, code, out, want)
 		}
 		if _, out, _ := n.Hamgr(t, "reload"); out != "" {

@@ -40,7 +40,7 @@ it before you publish it.`,
 				path = args[0]
 			}
 			if path == "-" {
-				_, err := b.Write(cmd.Context(), a.Out)
+				_, err := b.Write(cmd.Context(), a.Stdout())
 				return err
 			}
 

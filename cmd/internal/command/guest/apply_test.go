@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -85,4 +86,13 @@ func TestApplyUnprotectsLast(t *testing.T) {
 func TestApplyWarnsOfIgnoredOptions(t *testing.T) {
 	n, file := applyTo(t, "guests: {db1: {max_restarts: 0}}")
 	n.Want(t, 0, "", "max_restarts: 0 is ignored", "apply", file)
+}
+
+func TestApplyPrintsOneResultAsJSON(t *testing.T) {
+	n, file := applyTo(t, "guests: {db1: }")
+	code, out, errOut := n.Hamgr(t, "apply", file, "--prune", "-o", "json")
+	if code != 0 || !json.Valid([]byte(out)) || !strings.Contains(out, `"steps"`) {
+		t.Errorf("got exit code %d, %q and %q, want one document with the steps", code, out, errOut)
+	}
+	wantChanges(t, n, "DELETE")
 }

@@ -15,7 +15,8 @@ import (
 // runSteps carries out a plan. It continues after a failure, and returns the exit code of the first one. It unprotects
 // no guest after a failure, because the failed step may have been meant to replace that guest.
 func (a *app) runSteps(cmd *cobra.Command, steps []guestfile.Step, limit time.Duration) (status int) {
-	stepApp := *a // a copy, so that the output of the steps can be redirected
+	shared := *a.App // a copy, so that the output of the steps can be redirected
+	stepApp := &app{&shared}
 	if a.JSON() { // only the final result is printed
 		stepApp.Out = io.Discard
 	}

@@ -43,9 +43,13 @@ affected. A failure raises an alarm until a rehearsal succeeds.`,
 				return err
 			}
 
+			single := len(guests) == 1 && !all // with -o json, an object instead of a list
 			results, status := []apiv1.Rehearsal{}, 0
 			for _, guest := range guests {
 				r, err := a.rehearseOne(cmd.Context(), guest, limit)
+				if err != nil && single {
+					return err
+				}
 				if err != nil {
 					status = cmp.Or(status, a.Fail(err, cmd.CommandPath()))
 					continue
@@ -57,7 +61,7 @@ affected. A failure raises an alarm until a rehearsal succeeds.`,
 				a.PrintText(func(w io.Writer) { fmt.Fprintln(w, r) })
 			}
 
-			if len(guests) == 1 && len(results) == 1 && !all { // with -o json, an object instead of a list
+			if single {
 				return a.Finish(results[0], status)
 			}
 			return a.Finish(results, status)

@@ -145,7 +145,7 @@ func TestStopAll(t *testing.T) {
 		"off on a host that is down": {func(s *fakeSite) { s.web.Phase, s.web.Booted, s.Nodes[2].State = core.Off, true, "" },
 			"db@0 mail@0", "already-stopped stopped stopped", "db: stopped"},
 		"running on a host that is down": {func(s *fakeSite) { s.Nodes[2].State = "silent" },
-			"db@15 mail@0", webFailed, "hamgr: web may still be running"},
+			"db@15 mail@0", webFailed, `"message":"web may still be running`},
 		"failing over": {func(s *fakeSite) {
 			s.Nodes[2].State = "silent"
 			s.after(5, func() { s.web.Primary, s.web.Phase = "h1", core.Recovering })
@@ -163,7 +163,7 @@ func TestStopAll(t *testing.T) {
 		"ignoring the request": {func(s *fakeSite) { s.instead["web"] = func() error { return nil } },
 			"db@60 mail@0 web@0", webFailed, "web did not stop within 1m0s"},
 		"refused": {func(s *fakeSite) { s.instead["web"] = func() error { return errors.New("it is transient") } },
-			"db@0 mail@0 web@0", webFailed, "hamgr: web: it is transient"},
+			"db@0 mail@0 web@0", webFailed, `"message":"web: it is transient`},
 		"refused for a moment": {func(s *fakeSite) {
 			s.instead["web"] = func() error { return apiv1.Failure(apiv1.CodeConflict, "", "moving") }
 		}, usual + " web@0", stopped, "web: stopping"},
