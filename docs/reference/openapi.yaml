@@ -1495,6 +1495,16 @@ paths:
             examples:
               - 30s
             type: string
+        - description: Only this guest's.
+          in: query
+          name: domain
+          schema:
+            type: string
+        - description: Only this node's.
+          in: query
+          name: node
+          schema:
+            type: string
       responses:
         "200":
           content:
@@ -3224,6 +3234,25 @@ components:
         - 503: not-leader, unreachable
         - 504: outcome-unknown
   schemas:
+    Action:
+      properties:
+        advice:
+          type: string
+        host:
+          type: string
+        hosts:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        possible:
+          type: boolean
+        warning:
+          type: string
+        why:
+          type: string
+      type: object
     Alarm:
       properties:
         cause:
@@ -3975,6 +4004,8 @@ components:
           type: string
         to:
           type: string
+        total_ms:
+          type: number
       type: object
     FailoverRequest:
       properties:
@@ -4019,6 +4050,43 @@ components:
         size:
           type: integer
         sum:
+          type: string
+      type: object
+    Finding:
+      properties:
+        advice:
+          type: string
+        advisory:
+          type: boolean
+        cause:
+          type: string
+        degrades:
+          type: boolean
+        device:
+          type: string
+        fault:
+          type: string
+        guest:
+          type: string
+        host:
+          type: string
+        kind:
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, detour, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, slow-timers, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          type: string
+        message:
+          type: string
+        missing:
+          type: boolean
+        others:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        severity:
+          type: string
+        tone:
+          description: 'Known values: bad, busy, good, quiet, warn.'
           type: string
       type: object
     Firmware:
@@ -4104,6 +4172,8 @@ components:
           type:
             - array
             - "null"
+        actions:
+          $ref: '#/components/schemas/GuestActions'
         after:
           items:
             type: string
@@ -4323,6 +4393,8 @@ components:
           type: boolean
         together:
           type: string
+        transfer:
+          $ref: '#/components/schemas/core.Transfer'
         turned_down_at:
           format: date-time
           type: string
@@ -4338,6 +4410,8 @@ components:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
           type: string
+        verdict:
+          $ref: '#/components/schemas/GuestVerdict'
         verified:
           $ref: '#/components/schemas/core.Verification'
         wait:
@@ -4349,6 +4423,37 @@ components:
           type: string
         was_off:
           type: boolean
+      type: object
+    GuestActions:
+      properties:
+        cancel:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        move:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        reboot:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        start:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        start_stale:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        stop:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        unprotect:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
       type: object
     GuestChange:
       properties:
@@ -4496,6 +4601,30 @@ components:
         xml:
           type: string
       type: object
+    GuestVerdict:
+      properties:
+        at_risk:
+          type: boolean
+        condition:
+          description: 'Known values: at-risk, degraded, down, may-be-down, moving, off, paused, protected, seeding, solo, syncing, unprotected.'
+          type: string
+        degraded:
+          type: boolean
+        next:
+          type: string
+        pending:
+          type: string
+        since:
+          format: date-time
+          type: string
+        text:
+          type: string
+        tone:
+          description: 'Known values: bad, busy, good, quiet, warn.'
+          type: string
+        why:
+          type: string
+      type: object
     Health:
       properties:
         as_of:
@@ -4565,6 +4694,21 @@ components:
             - array
             - "null"
       type: object
+    HostActions:
+      properties:
+        drain:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        protect:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+        undrain:
+          anyOf:
+            - $ref: '#/components/schemas/Action'
+            - type: "null"
+      type: object
     HostEvent:
       properties:
         details:
@@ -4613,6 +4757,39 @@ components:
         snapshots:
           type: integer
         uuid:
+          type: string
+      type: object
+    HostVerdict:
+      properties:
+        condition:
+          description: 'Known values: daemon-down, drained, draining, faulty, isolated, second-network, stopping, unknown, unreachable, up.'
+          type: string
+        down:
+          type: boolean
+        faults:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        guests:
+          type: integer
+        left:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        next:
+          type: string
+        replicas:
+          type: integer
+        text:
+          type: string
+        tone:
+          description: 'Known values: bad, busy, good, quiet, warn.'
+          type: string
+        why:
           type: string
       type: object
     Image:
@@ -4861,6 +5038,8 @@ components:
       type: object
     NodeStatus:
       properties:
+        actions:
+          $ref: '#/components/schemas/HostActions'
         addr:
           type: string
         boot:
@@ -4884,6 +5063,8 @@ components:
             - "null"
         id:
           type: string
+        keep_stopped:
+          type: boolean
         kept_disks:
           items:
             $ref: '#/components/schemas/KeptDisks'
@@ -4944,6 +5125,8 @@ components:
           type: boolean
         suspicions:
           type: integer
+        verdict:
+          $ref: '#/components/schemas/HostVerdict'
         version:
           type: string
         witness:
@@ -5357,6 +5540,8 @@ components:
           type: boolean
         together:
           type: string
+        transfer:
+          $ref: '#/components/schemas/core.Transfer'
         turned_down_at:
           format: date-time
           type: string
@@ -5390,6 +5575,8 @@ components:
           type:
             - array
             - "null"
+        actions:
+          $ref: '#/components/schemas/GuestActions'
         after:
           items:
             type: string
@@ -5607,6 +5794,8 @@ components:
           type: boolean
         together:
           type: string
+        transfer:
+          $ref: '#/components/schemas/core.Transfer'
         turned_down_at:
           format: date-time
           type: string
@@ -5622,6 +5811,8 @@ components:
           $ref: '#/components/schemas/core.Unflushed'
         uuid:
           type: string
+        verdict:
+          $ref: '#/components/schemas/GuestVerdict'
         verified:
           $ref: '#/components/schemas/core.Verification'
         wait:
@@ -6261,6 +6452,10 @@ components:
           anyOf:
             - $ref: '#/components/schemas/Stale'
             - type: "null"
+        summary:
+          anyOf:
+            - $ref: '#/components/schemas/Summary'
+            - type: "null"
         unprotected:
           items:
             $ref: '#/components/schemas/Unprotected'
@@ -6280,6 +6475,32 @@ components:
           type: number
         total_ms:
           type: number
+      type: object
+    Summary:
+      properties:
+        counts:
+          additionalProperties:
+            type: integer
+          type:
+            - object
+            - "null"
+        findings:
+          items:
+            $ref: '#/components/schemas/Finding'
+          type:
+            - array
+            - "null"
+        guests:
+          type: integer
+        healthy:
+          type: boolean
+        next:
+          type: string
+        outage:
+          type: string
+        tone:
+          description: 'Known values: bad, busy, good, quiet, warn.'
+          type: string
       type: object
     TSC:
       properties:
@@ -6586,7 +6807,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -6706,7 +6927,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copy-chosen, copy-found, copy-gone, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-to, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -6824,6 +7045,8 @@ components:
           type: string
         no_replica:
           type: string
+        "off":
+          type: boolean
         reboot:
           type: string
         stays:
@@ -6911,6 +7134,8 @@ components:
           type: boolean
         id:
           type: string
+        keep_stopped:
+          type: boolean
         leaving:
           type: boolean
         name:
@@ -7454,6 +7679,8 @@ components:
           type: boolean
         together:
           type: string
+        transfer:
+          $ref: '#/components/schemas/core.Transfer'
         turned_down_at:
           format: date-time
           type: string
@@ -7701,6 +7928,24 @@ components:
         evidence:
           $ref: '#/components/schemas/core.Evidence'
         excused:
+          type: boolean
+      type: object
+    core.Transfer:
+      properties:
+        failed_at:
+          format: date-time
+          type: string
+        failures:
+          type: integer
+        home:
+          type: string
+        host:
+          type: string
+        move:
+          type: boolean
+        problem:
+          type: string
+        requested:
           type: boolean
       type: object
     core.Trigger:
