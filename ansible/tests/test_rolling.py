@@ -104,6 +104,11 @@ class Drain(unittest.TestCase):
         self.assertEqual(reboot_drain_flags({"plan": self.PLAN[:1], "consent": {}}, False), [])
         self.assertEqual(reboot_drain_flags({"plan": self.PLAN, "consent": {}}, True), ["--until-restart"])
 
+    def test_stopped_guests_stay(self):
+        plan = [{"domain": "old", "off": True, "stays": "no host has space", "breaks": [{"effect": "it will leave h1"}]}]
+        self.assertEqual(reboot_drain_flags({"plan": plan, "consent": {}}, False), ["--keep-stopped"])
+        self.assertEqual(reboot_broken_rules({"rc": 0, "stdout": json.dumps({"plan": plan})}), [])
+
     def test_broken_rules_are_named(self):
         plan = [{"domain": "web", "breaks": [{"option": "prefer", "effect": "it will leave h1"}]}, {"domain": "db"}]
         self.assertEqual(reboot_broken_rules({"rc": 0, "stdout": json.dumps({"plan": plan})}), ["web: it will leave h1"])

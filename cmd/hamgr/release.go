@@ -29,7 +29,7 @@ const (
 
 func (a *app) release() *cobra.Command {
 	var l member.Local
-	var all, leave bool
+	var all, leave, removed bool
 	c := &cobra.Command{
 		Use:   "release [guest...]",
 		Short: "Release this host's guests from hamgr, even if the daemon or the cluster is down",
@@ -55,31 +55,14 @@ only libvirt: no cluster, configuration or network address.`,
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), releaseTimeout)
 			defer cancel()
-			r := &releaser{app: a, cmd: cmd, names: names}
+			r := &releaser{app: a, cmd: cmd, names: names, uninstalls: leave || removed}
 			r.cfg, _ = l.Configuration() // a broken configuration may be the problem, so fall back to the defaults
 			var err error
 			if r.host, err = virt.Open(ctx, r.cfg.LibvirtURI); err != nil {
 				return err
 			}
 			defer r.host.Close()
-			// When the package is removed, its script calls this command with --leave, stops the daemon, and calls the
-			// command again without --leave.
-			switch s, daemonRunning := a.awaitLeader(ctx); {
-			case s.Leader != "":
-				err = r.unprotect(ctx, s)
-				if leave {
-					r.warnAboutCopies(s)
-					err = errors.Join(err, r.leave(ctx, s))
-					if len(r.released) == 0 { // the second call prints the result
-						return err
-					}
-				}
-			case leave: // the second call releases the guests
-				return nil
-			default:
-				err = r.releaseOffline(ctx, daemonRunning)
-			}
-			return errors.Join(a.Print(r.released, r.print), err)
+			return r.run(ctx, leave)
 		},
 	}
 
@@ -88,8 +71,31 @@ only libvirt: no cluster, configuration or network address.`,
 	f.StringVar(&l.DataDir, "data", "", "data directory of hamgr on this host (default /var/lib/hamgr)")
 	f.BoolVarP(&all, "all", "a", false, "release all protected guests on this host that cannot be running elsewhere")
 	f.BoolVar(&leave, "leave", false, "also give up this host's vote (used when the package is removed)")
-	_ = f.MarkHidden("leave")
+	f.BoolVar(&removed, "removed", false, "the daemon has been stopped for good (used when the package is removed)")
+	_, _ = f.MarkHidden("leave"), f.MarkHidden("removed")
 	return command.WithYesFlag(c)
+}
+
+// run releases the guests, and prints the result. When the package is removed, its script calls the command with
+// --leave, stops the daemon, and calls it again with --removed.
+func (r *releaser) run(ctx context.Context, leave bool) (err error) {
+	if r.uninstalls { // The other hosts may have been removed first, so the lack of a quorum is no fault.
+		r.app.OnStale = nil
+	}
+	switch s, daemonRunning := r.app.awaitLeader(ctx); {
+	case s.Leader != "":
+		err = r.unprotect(ctx, s)
+		if leave {
+			r.warnAboutCopies(s)
+			r.leave(ctx, s)
+		}
+	case !leave: // Otherwise the second call releases the guests.
+		err = r.releaseOffline(ctx, daemonRunning)
+	}
+	if r.uninstalls && len(r.released) == 0 { // The other call may release some.
+		return err
+	}
+	return errors.Join(r.app.Print(r.released, r.print), err)
 }
 
 // awaitLeader returns the cluster's status once there is a leader, or the last status after leaderTimeout. It returns
@@ -114,6 +120,8 @@ type releaser struct {
 	host     *virt.Host
 	names    []string // the guests to release; empty with --all
 	released []releasedGuest
+
+	uninstalls bool // the package is being removed
 }
 
 type releasedGuest struct {

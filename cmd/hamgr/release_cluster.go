@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -48,6 +50,12 @@ func (r *releaser) unprotect(ctx context.Context, s apiv1.Status) error {
 	for _, p := range guests {
 		errs = append(errs, r.unprotectOne(ctx, p))
 	}
+
+	// If the daemon were stopped before it has updated its record, these guests would seem to be protected still.
+	wait.Within(ctx, networkTimeout, 100*time.Millisecond, func() bool {
+		changes, _ := node.ReadChanges(r.cfg.DataDir) // An unreadable record lists no guest.
+		return !slices.ContainsFunc(r.released, func(g releasedGuest) bool { return changes[g.Guest] != protocol.Change{} })
+	})
 	return errors.Join(errs...)
 }
 

@@ -7,10 +7,15 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // leaveTimeout is how long the other managers may take to remove this host's vote. They may be leaving too.
-const leaveTimeout = 15 * time.Second
+// Tests shorten it.
+var leaveTimeout = 15 * time.Second
+
+// leaveRetry is the pause between two attempts.
+const leaveRetry = 500 * time.Millisecond
 
 // warnAboutCopies names the guests of other hosts that may depend on a copy on this host, which is about to leave.
 func (r *releaser) warnAboutCopies(s apiv1.Status) {
@@ -27,23 +32,26 @@ func (r *releaser) warnAboutCopies(s apiv1.Status) {
 
 // leave gives up this host's vote, so that the other managers keep their quorum without it. Removing a manager by hand
 // normally turns off the automatic selection of managers. To avoid that, the host is first marked as shutting down.
-func (r *releaser) leave(ctx context.Context, s apiv1.Status) error {
+// A failure is no error, because it is to be expected when all hosts are being removed.
+func (r *releaser) leave(ctx context.Context, s apiv1.Status) {
 	managers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n apiv1.NodeStatus) bool { return !n.Manager })
 	// There is nothing to do if this host is the only manager, or is not a manager.
 	if len(managers) < 2 || !slices.ContainsFunc(managers, func(n apiv1.NodeStatus) bool { return n.Name == s.Node }) {
-		return nil
+		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	c := r.app.Client()
-	if err := c.Drain(ctx, s.Node, apiv1.DrainRequest{UntilRestart: true}); err != nil {
-		return err
+	c, outcome := r.app.Client(), "no longer votes"
+	err := wait.Until(ctx, leaveRetry, func() bool { // The managers change only one vote at a time.
+		err := c.Drain(ctx, s.Node, apiv1.DrainRequest{UntilRestart: true})
+		if err == nil {
+			_, err = c.RemoveManager(ctx, s.Node)
+		}
+		return err == nil
+	})
+	if err != nil {
+		outcome = "keeps its vote"
 	}
-	if _, err := c.RemoveManager(ctx, s.Node); err != nil {
-		return err
-	}
-
-	fmt.Fprintf(r.app.ErrOut, "%s no longer votes in the cluster. If it does not come back, run on another host: "+
-		"hamgr node remove %[1]s\n", s.Node)
-	return nil
+	fmt.Fprintf(r.app.ErrOut, "%s %s. If other hosts stay in the cluster, run hamgr node remove %[1]s on one of them.\n",
+		s.Node, outcome)
 }

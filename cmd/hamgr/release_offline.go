@@ -40,6 +40,9 @@ func (r *releaser) releaseOffline(ctx context.Context, daemonRunning bool) error
 	}
 	var errs []error
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		if r.leavesOff(ctx, name, changes[name]) {
+			return true
+		}
 		err := r.mayRunHere(ctx, name, changes, slices.Contains(held, name))
 		errs = append(errs, err)
 		return err != nil
@@ -51,6 +54,21 @@ func (r *releaser) releaseOffline(ctx context.Context, daemonRunning bool) error
 		}))
 	}
 	return errors.Join(errs...)
+}
+
+// leavesOff reports whether the removal of the package leaves a guest as it is, and then tells the user. Nothing blocks
+// a guest that is off, but its autostart must not start a second copy.
+func (r *releaser) leavesOff(ctx context.Context, name string, c protocol.Change) bool {
+	if info, _ := r.host.Inspect(ctx, name); !r.uninstalls || !c.Copied || !info.IsOff() { // mayRunHere reports an error.
+		return false
+	}
+	action := "start it"
+	if c.Autostart {
+		action = "start it or enable its autostart again"
+	}
+	fmt.Fprintf(r.app.ErrOut, "%s stays off. Before you %s, make sure that it has not been started from its replica.\n",
+		name, action)
+	return true
 }
 
 // mayRunHere returns an error if the guest might be running on another host. The user can override that by naming the

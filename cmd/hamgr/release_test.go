@@ -1,10 +1,17 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -54,5 +61,81 @@ func TestReleaseWithoutALeaderChecksAllNamesFirst(t *testing.T) {
 		if err == nil || command.HasCode(err, apiv1.CodeConflict) != want {
 			t.Errorf("%q: got %v, want an attempt to stop the daemon: %v", names, err, want)
 		}
+	}
+}
+
+// recordChange writes the daemon's record of its changes to one guest.
+func (r *releaser) recordChange(t *testing.T, guest, change string) (path string) {
+	path = filepath.Join(r.cfg.DataDir, "guests.json")
+	check.Must(t, os.WriteFile(path, fmt.Appendf(nil, `{%q: %s}`, guest, change), 0o600))
+	return path
+}
+
+func TestRemovalWithoutTheCluster(t *testing.T) {
+	t.Setenv("PATH", t.TempDir()) // There is no systemctl.
+	for name, c := range map[string]struct {
+		guest, change string
+		byHand, leave bool
+		want          string
+		fails         bool
+	}{
+		"a stopped guest": {guest: "stopped", change: `{"copied": true}`, want: "stopped stays off. Before you start it, make"},
+		"with autostart":  {guest: "stopped", change: `{"copied": true, "autostart": true}`, want: "or enable its autostart"},
+		"never copied":    {guest: "stopped", change: `{}`, want: "stopped no longer needs hamgr"},
+		"the first call":  {guest: "stopped", change: `{}`, leave: true},
+		"a running guest": {guest: "test", change: `{"copied": true}`, fails: true},
+		"not by a script": {guest: "stopped", change: `{"copied": true}`, byHand: true, want: "no guest was", fails: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, out := newReleaser(t, ""), new(strings.Builder)
+			r.uninstalls, r.app.Out, r.app.ErrOut, r.app.URL = !c.byHand, out, out, newNode(t).URL
+			r.app.OnStale = func(string) {}
+			check.Must(t, r.host.Define(t.Context(),
+				`<domain type='test'><name>stopped</name><memory>1024</memory><os><type>hvm</type></os></domain>`))
+			defer r.host.WithDomain(t.Context(), "stopped", "undefine", (*libvirt.Domain).Undefine)
+			r.recordChange(t, c.guest, c.change)
+
+			err := r.run(t.Context(), c.leave)
+			if got := out.String(); (err != nil) != c.fails || !strings.Contains(got, c.want) || c.want == "" && got != "" {
+				t.Errorf("got %q and %v, want %q and an error: %v", got, err, c.want, c.fails)
+			}
+			if warns := r.app.OnStale != nil; warns != c.byHand {
+				t.Errorf("got warnings about the quorum: %v, want %v", warns, c.byHand)
+			}
+		})
+	}
+}
+
+func TestRemovalGivesUpTheVoteIfItCan(t *testing.T) {
+	defer func(was time.Duration) { leaveTimeout = was }(leaveTimeout)
+	busy := apiv1.Failure(apiv1.CodeConflict, "", "another manager is being changed")
+	for want, c := range map[string]struct {
+		answers []any
+		timeout time.Duration
+	}{
+		"h3 no longer votes": {[]any{busy, struct{}{}}, time.Minute},
+		"h3 keeps its vote":  {[]any{busy}, time.Millisecond},
+	} {
+		n, r, out := newNode(t), newReleaser(t, ""), new(strings.Builder)
+		r.uninstalls, r.app.Out, r.app.ErrOut, r.app.URL, leaveTimeout = true, out, out, n.URL, c.timeout
+		s := commandtest.ThreeHosts(core.Protected, "h1", "h2")
+		s.Nodes[0].Manager, s.Nodes[2].Manager = true, true
+		n.Answers["GET /v1/status"], n.Answers["POST /v1/nodes/h3/drain"] = []any{s}, []any{struct{}{}}
+		n.Answers["DELETE /v1/managers/h3"] = c.answers
+		if err := r.run(t.Context(), true); err != nil || !strings.HasPrefix(out.String(), want) {
+			t.Errorf("got %q and %v, want %q and no error", out, err, want)
+		}
+	}
+}
+
+func TestReleaseWaitsForTheDaemonsRecord(t *testing.T) {
+	n, r := newNode(t), newReleaser(t, "web1")
+	n.Answers["DELETE /v1/protections/web1"], r.app.URL = []any{struct{}{}}, n.URL
+	r.recordChange(t, "web1", `{"copied": true}`)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_ = r.unprotect(ctx, commandtest.ThreeHosts(core.Off, "h3", "")) // A slow machine may not get as far as the wait.
+	if ctx.Err() == nil {
+		t.Error("the release has ended while the record still lists the guest")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -105,8 +106,16 @@ func (r reader) seeFailover() error {
 	return err
 }
 
+// protectStopped protects a guest that never runs.
+const protectStopped = `cat >/tmp/stopped.xml <<EOF && virsh -q define /tmp/stopped.xml && hamgr protect stopped --mode restart
+<domain type="qemu"><name>stopped</name><memory unit="MiB">32</memory><os><type>hvm</type></os></domain>
+EOF`
+
+// alarming matches the lines that the removal of the package must not print. dpkg's own warnings do not count.
+var alarming = regexp.MustCompile(`(?im)^(hamgr|error|warning):.*|.*(quorum|no leader|may be running|no guest was released).*`)
+
 // remove removes the packages one host at a time, while the guest is protected. The guest must keep running as it did
-// before hamgr: clients reach it, and it starts with its host.
+// before hamgr: clients reach it, and it starts with its host. Another protected guest is off, on the last host.
 func (r reader) remove() error {
 	s, err := r.Status(r.ctx, "h3")
 	if err != nil {
@@ -119,9 +128,19 @@ func (r reader) remove() error {
 	if _, err := r.WaitStatus(r.ctx, at, time.Minute, "its autostart is known", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart }); err != nil {
 		return err
 	}
+	if _, err := r.run("h3", protectStopped); err != nil {
+		return err
+	}
 	for _, h := range r.Nodes() {
-		if _, err := r.run(h, "apt-get remove -qy hamgr"); err != nil {
+		text, err := r.run(h, "apt-get purge -qy hamgr 2>&1")
+		if err != nil {
 			return err
+		}
+		if line := alarming.FindString(text); line != "" {
+			return fmt.Errorf("the removal on %s printed %q: %s", h, line, text)
+		}
+		if h == "h3" && strings.Count(text, "stopped no longer needs hamgr") != 1 {
+			return fmt.Errorf("the removal on h3 did not release the stopped guest exactly once: %s", text)
 		}
 	}
 	if _, err := r.run(at, "virsh dominfo g1 | grep 'Autostart.*enable'"); err != nil {

@@ -291,6 +291,15 @@ func (o *operator) uninstall(ctx context.Context) error {
 	if _, err := o.ansible.play(ctx, "uninstall"); err != nil {
 		return err
 	}
+	for _, h := range o.ansible.hosts { // The playbook stops all daemons first, so the packages find no quorum.
+		text, err := o.Run(ctx, h, "tac /var/log/apt/term.log | sed '/^Log started/q'")
+		if err != nil {
+			return err
+		}
+		if line := alarming.FindString(text); line != "" || !strings.Contains(text, "hamgr") {
+			return fmt.Errorf("the removal on %s printed %q: %s", h, line, text)
+		}
+	}
 	for _, h := range o.Nodes() {
 		text, err := o.Run(ctx, h, remains)
 		if err != nil {

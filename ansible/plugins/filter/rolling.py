@@ -182,13 +182,15 @@ def reboot_drain_flags(first, solo):
     """Returns the flags that decide what the drain does, given the dry run without them. Its staying guests leave too.
 
     The output of hamgr drain has no consent if a node is too old to enforce that. Only a drain that waits for no guest
-    can empty the host then.
+    can empty the host then. Stopped guests stay. Only a hamgr that would move them has the flag for that.
     """
-    staying = [g["domain"] for g in first.get("plan") or [] if g.get("stays")]
+    plan = first.get("plan") or []
+    staying = [g["domain"] for g in plan if g.get("stays") and not g.get("off")]
     if solo:
         return ["--until-restart"]
     if "consent" in first:
-        return [f"--allow-no-replica={name}" for name in staying]
+        keep = ["--keep-stopped"] if any(g.get("off") for g in plan) else []
+        return keep + [f"--allow-no-replica={name}" for name in staying]
     return ["--until-restart", "--wait"] if staying else []
 
 
@@ -197,7 +199,7 @@ def reboot_broken_rules(dry_run):
     if dry_run["rc"] != 0:
         return ["cannot be predicted: " + dry_run["stderr"]]
     plan = json.loads(dry_run["stdout"]).get("plan") or []
-    return [f"{guest['domain']}: {rule['effect']}" for guest in plan for rule in guest.get("breaks") or []]
+    return [f"{guest['domain']}: {rule['effect']}" for guest in plan if not guest.get("off") for rule in guest.get("breaks") or []]
 
 
 def reboot_consent_flags(shown):

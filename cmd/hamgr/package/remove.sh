@@ -19,7 +19,7 @@ case "$1" in
         ip $family route flush table "$table" 2>/dev/null || true
       done
     done
-    if ! release; then
+    if ! release --removed; then
       # A guest may run on another host. Only an operator can find out, and needs the command afterwards.
       cp "$(command -v hamgr)" /var/lib/hamgr/hamgr &&
         echo "These guests are off or isolated from the network. To release them, run /var/lib/hamgr/hamgr release, then delete that file." >&2

@@ -16,8 +16,8 @@ if [ "$1" = purge ]; then
   [ ! -d /var/lib/hamgr/disks ] || echo "Keeping /var/lib/hamgr/disks, which may hold the only copy of a guest." >&2
   find /var/lib/hamgr/disks -type l -lname '*.hamgr/*' -printf 'Keeping %l, to which %p links.\n' >&2 2>/dev/null
 fi
-if [ "$1" = purge ] || [ "$1" = 0 ]; then # libvirt's files for trial loads; a power failure can leave the directories.
-  rm -f /var/log/libvirt/qemu/hamgr-rehearsal.log* /var/log/swtpm/libvirt/qemu/hamgr-rehearsal-swtpm.log*
+if [ "$1" = purge ] || [ "$1" = 0 ]; then # libvirt's files for trial loads and stand-ins; a power failure can leave the directories.
+  rm -f /var/log/libvirt/qemu/hamgr-rehearsal.log* /var/log/libvirt/qemu/hamgr-disks-????????-????-????-????-????????????.log* /var/log/swtpm/libvirt/qemu/hamgr-rehearsal-swtpm.log*
   rm -rf /var/lib/libvirt/qemu/domain-*-hamgr-rehearsal
 fi
 if [ "$1" = 0 ] && selinuxenabled 2>/dev/null; then # rpm, and no upgrade

@@ -62,7 +62,7 @@
 
     - name: Choose how to drain the host
       ansible.builtin.set_fact:
-        hamgr_staying: "{{ (hamgr_planned.stdout | from_json).plan | default([]) | selectattr('stays', 'defined') | list }}"
+        hamgr_staying: "{{ (hamgr_planned.stdout | from_json).plan | default([]) | selectattr('stays', 'defined') | rejectattr('off', 'defined') | list }}"
         hamgr_drain_flags: "{{ hamgr_planned.stdout | from_json | hamgr.hamgr.reboot_drain_flags(hamgr_reboot_solo | bool) }}"
 
     # A guest is expected to lose its replica if only this host has a new enough QEMU for it.
