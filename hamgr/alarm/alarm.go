@@ -45,6 +45,7 @@ type Notice struct {
 var severities = func() map[string]string {
 	out := map[string]string{HostDown: "CRITICAL", Network: "MAJOR", Needed: "MAJOR", Room: "MINOR", Away: "MAJOR", Problem: "MINOR", Test: "INDETERMINATE"}
 	out[Quorum], out[Waiting], out[StaleShare], out[Seed], out[StartFailed] = "CRITICAL", "MAJOR", "MINOR", "WARNING", "MAJOR"
+	out[SingleCopy] = "MAJOR"
 	out[Storage], out[StateDisk], out[GuestNetwork] = "MAJOR", "MAJOR", "MAJOR"
 	for _, f := range forms {
 		if f.severity != "CLEARED" {
@@ -261,6 +262,9 @@ const (
 	// The guest is off, because it failed to start or to come back from a reboot.
 	// Action: Fix the cause, then run `hamgr start GUEST`.
 	StartFailed = "hamgr.guest.start-failed"
+	// The guest is off, and for 2 minutes no other available host has had all of its data.
+	// Action: hamgr normally copies its disks automatically. If it does not, run `hamgr explain GUEST`.
+	SingleCopy = "hamgr.guest.single-copy"
 	// An operator ran `hamgr alarm test`.
 	// Action: No action is needed.
 	Test = "hamgr.test"

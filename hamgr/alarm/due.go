@@ -128,7 +128,7 @@ func delay(n Notice, s core.State) time.Duration {
 		return waitingAfter
 	case n.Type == Away && s.Nodes[n.Host].Leaving:
 		return rebootedAfter
-	case n.Type == Away:
+	case n.Type == Away, n.Type == SingleCopy:
 		return awayAfter
 	}
 	return 0

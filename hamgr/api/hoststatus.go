@@ -75,7 +75,7 @@ func (s *Server) hostStatus(host string) apiv1.Status {
 	own = own.WithoutRemovedHosts()
 	var reporters []string
 	for _, p := range own.Protections {
-		if p.Seed.Host != "" {
+		if p.Seed.Host+p.Transfer.Host != "" {
 			reporters = append(reporters, p.Primary, p.Backup)
 		} else if p.Backup != host && (p.Moving || p.Phase == core.Syncing) { // It may wait for a flush.
 			reporters = append(reporters, p.Primary)

@@ -298,12 +298,12 @@ func TestOverlappingQuestionsAskForPoolsOnce(t *testing.T) {
 	}
 }
 
-func TestPlanAsksNoHostAboutAGuestThatDoesNotRun(t *testing.T) {
-	for _, phase := range []core.Phase{core.Off, core.Lost} {
+func TestPlanAsksNoHostAboutALostGuest(t *testing.T) {
+	for phase, want := range map[core.Phase]int{core.Off: 1, core.Lost: 0} {
 		w := newAskedWorld(t, 1)
 		w.setGuest("g0", func(p *core.Protection) { p.Phase = phase })
 		_, err := w.nodes["h1"].server.predict(t.Context(), apiv1.Work{Move: "g0", To: "h3"}, false)
 		check.Must(t, err)
-		w.wantQuestions(0)
+		w.wantQuestions(want)
 	}
 }

@@ -74,7 +74,7 @@ func (s *Server) startOnPrimary(r *http.Request, p core.Protection) (any, error)
 			return nil, fmt.Errorf("%s is off on %s: %w", p.Domain, p.Primary, err)
 		}
 	}
-	return s.ordered(r, st.StartCommand(p, ""))
+	return s.orderedWhileOff(r, p, func(st core.State, p core.Protection) core.Command { return st.StartCommand(p, "") })
 }
 
 // lacksImages reports whether the guest's host is known to miss a file of its definition, as after a disk was replaced.

@@ -66,7 +66,7 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work, reuseProofs bool) ([
 	var plans []core.GuestPlan
 	asking := s.newInquiry(st, func(name string) (core.Protection, bool) {
 		p := st.Protections[name]
-		return p, w.destination(p) != "" && p.Phase != core.Off && p.Phase != core.Lost
+		return p, w.destination(p) != "" && p.Phase != core.Lost
 	})
 	asking.reuseProofs = reuseProofs
 	asking.settle(ctx, w.view, func(v core.View) {
@@ -77,7 +77,7 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work, reuseProofs bool) ([
 	// Only the plan tells where a guest goes that has no replica yet, or that gets another one first.
 	others := map[string]string{}
 	for _, plan := range plans {
-		if plan.To != plan.From && plan.To != w.previews[plan.Domain].to && plan.Stays == "" {
+		if plan.To != plan.From && plan.To != w.previews[plan.Domain].to && plan.Stays == "" && !plan.Off {
 			others[plan.Domain] = plan.To
 		}
 	}
@@ -87,8 +87,10 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work, reuseProofs bool) ([
 		s.proveAfterHandovers(ctx, st, plans, reuseProofs)
 	}
 	for i := range plans {
-		w.addReboot(&plans[i])
-		w.addCosts(&plans[i])
+		if !plans[i].Off {
+			w.addReboot(&plans[i])
+			w.addCosts(&plans[i])
+		}
 	}
 	core.AddBrokenStartOrder(st, plans)
 	return plans, nil
@@ -140,8 +142,8 @@ func (w *planning) validate() error {
 func (w *planning) destination(p core.Protection) string {
 	switch {
 	case w.Drain == p.Primary, w.Move == p.Domain:
-		return cmp.Or(w.To, p.Backup, p.Primary)
-	case w.Drain != "" && w.Drain == p.Backup:
+		return cmp.Or(w.To, replicaHost(w.st, p), p.Primary)
+	case w.Drain != "" && w.Drain == replicaHost(w.st, p):
 		return p.Primary
 	case w.Balance && p.HomeHost() != p.Primary && (len(w.Guests) == 0 || slices.Contains(w.Guests, p.Domain)):
 		return p.HomeHost()
@@ -152,7 +154,9 @@ func (w *planning) destination(p core.Protection) string {
 func (w *planning) run() []core.GuestPlan {
 	switch {
 	case w.Drain != "":
-		return w.planner().Drain(core.Node{Name: w.Drain, Leaving: w.UntilRestart, NoSeed: w.NoSeed})
+		return w.planner().Drain(core.Node{
+			Name: w.Drain, Leaving: w.UntilRestart, NoSeed: w.NoSeed, KeepStopped: w.KeepStopped,
+		})
 	case w.Move != "":
 		return []core.GuestPlan{w.planner().Move(w.Move, w.destination(w.st.Protections[w.Move]), w.NoSeed)}
 	}
@@ -175,7 +179,7 @@ func (w *planning) balance() (plans []core.GuestPlan) {
 		planner := w.planner()
 		plans, again = nil, false
 		for _, move := range core.BalanceExcept(guests, func(string) bool { return true }, refused) {
-			plan := core.GuestPlan{Domain: move.Domain, From: move.From, To: move.To, Stays: move.Obstacle}
+			plan := core.GuestPlan{Domain: move.Domain, From: move.From, To: move.To, Stays: move.Obstacle, Off: move.Off}
 			if plan.Stays == "" {
 				plan = planner.Move(move.Domain, move.To, w.NoSeed)
 				refused[move.Domain] = plan.Stays

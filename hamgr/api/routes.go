@@ -104,6 +104,9 @@ func (s *Server) routes() []route {
 		{"POST /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(s.limitingStarts(onGuest(s.protection, s.failover))),
 			"FailoverRequest -> core.Protection: Start a move or failover to the backup host. ?home: Make the " +
 				"destination the guest's preferred host."},
+		{"POST /v1/protections/{domain}/move", apiv1.Operator, s.onLeader(onGuest(s.protection, s.moveOff)),
+			"FailoverRequest -> core.Protection: Move a guest that is off, without starting it. ?home: Make the " +
+				"destination the guest's preferred host."},
 		{"DELETE /v1/protections/{domain}/failover", apiv1.Operator, s.onLeader(onGuest(s.protection, s.cancelMove)),
 			"core.Protection: Cancel a move that is still copying the guest to its destination."},
 		{"POST /v1/protections/{domain}/stop", apiv1.Operator, s.afterCatchUp(s.power(false)),

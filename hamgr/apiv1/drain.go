@@ -13,7 +13,7 @@ type Drained struct {
 	Left  []string `json:"left"`            // what is still on the host
 	Stays []string `json:"stays,omitempty"` // why some of that cannot move now
 	Seeds []string `json:"seeds,omitempty"` // the progress of the seeds that the drain waits for
-	// Stopped describes the guests that are off or lost, and have disks on the host. A drain does not move those.
+	// Stopped describes the guests that are off or lost, and have disks on the host.
 	Stopped []string `json:"stopped,omitempty"`
 	// InService is set if the host is not drained, for example because the drain was cancelled.
 	InService bool `json:"in_service,omitempty"`
@@ -34,6 +34,8 @@ type DrainRequest struct {
 	UntilRestart bool `json:"until_restart,omitempty"`
 	// NoSeed gives replicas up at once, so that guests are unprotected while their disks are copied to other hosts.
 	NoSeed bool `json:"no_seed,omitempty"`
+	// KeepStopped leaves the guests that are off, and their replicas, in place. UntilRestart implies it.
+	KeepStopped bool `json:"keep_stopped,omitempty"`
 	// Consent limits the harm that the drain may do, and adds to that of earlier requests for the same drain. A guest that
 	// would suffer more stays on the host. A request without it lifts all limits.
 	Consent *core.Consent `json:"consent,omitempty"`

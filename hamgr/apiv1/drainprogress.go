@@ -32,7 +32,7 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 		d.Stopped = s.StoppedOn(node)
 		var steps []int
 		for _, p := range s.Protections {
-			if p.Seed.Host != "" && p.Seed.Problem == "" && (p.Primary == node || p.Backup == node) {
+			if p.IsSeeding() && (p.Primary == node || p.Backup == node || p.Transfer.Host != "" && p.Spare.Node == node) {
 				d.Seeds = append(d.Seeds, p.Domain+": "+p.Seeding())
 				steps = append(steps, p.seedStep())
 			}
@@ -54,8 +54,19 @@ func WatchDrained(node string, stops bool, copies func(Status) []string) func(St
 
 // leftOn lists what is still on a drained node. moves reports whether any of that is moving, or can be soon.
 func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
+	stopped := map[string]bool{}
+	for _, n := range s.Nodes {
+		if n.Name == node {
+			for _, name := range n.StoppedLeft {
+				stopped[name] = true
+			}
+		}
+	}
 	for _, p := range s.Protections {
-		if p.Phase == core.Off { // A guest that is off is not moved.
+		if p.Phase == core.Off {
+			if stopped[p.Domain] {
+				left = append(left, p.stoppedOn(node))
+			}
 			continue
 		}
 		if p.Phase != core.Lost && (p.Primary == node || p.Backup == node) || p.Former == node {
@@ -75,15 +86,19 @@ func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
 // StoppedOn describes the guests that are off or lost, and that are on a node or have a replica there.
 func (s Status) StoppedOn(node string) (list []string) {
 	for _, p := range s.Protections {
-		switch {
-		case p.Phase != core.Off && p.Phase != core.Lost:
-		case p.Primary == node:
-			list = append(list, fmt.Sprintf("%s (%s)", p.Domain, p.Phase))
-		case p.Spare.Node == node, p.Keeper == node:
-			list = append(list, fmt.Sprintf("the replica of %s (%s)", p.Domain, p.Phase))
+		hasDisks := p.Primary == node || p.Spare.Node == node || p.Keeper == node
+		if hasDisks && (p.Phase == core.Off || p.Phase == core.Lost) {
+			list = append(list, p.stoppedOn(node))
 		}
 	}
 	return list
+}
+
+func (p ProtectionStatus) stoppedOn(node string) string {
+	if p.Primary == node {
+		return fmt.Sprintf("%s (%s)", p.Domain, p.Phase)
+	}
+	return fmt.Sprintf("the replica of %s (%s)", p.Domain, p.Phase)
 }
 
 // remaining describes the part of the guest that is still on node.

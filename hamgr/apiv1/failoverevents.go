@@ -16,7 +16,7 @@ func Failovers(events []core.Event, domain string) []Failover {
 		switch {
 		case e.Kind == core.Move:
 			ordered = e
-		case e.Kind.NewOwner():
+		case e.Kind.NewOwner() && e.Kind != core.MovedOff:
 			f := Failover{Domain: domain, Generation: e.Generation, From: e.Node, To: e.Target, Cause: e.Cause}
 			if ordered.Generation > 0 && ordered.Generation+1 == e.Generation {
 				f.Add(Ordered, ordered.Time)

@@ -7,6 +7,7 @@ import "github.com/hamgr/hamgr/hamgr/core"
 type Work struct {
 	Drain        string `json:"drain,omitempty"` // the host to drain
 	UntilRestart bool   `json:"until_restart,omitempty"`
+	KeepStopped  bool   `json:"keep_stopped,omitempty"`
 
 	Move string `json:"move,omitempty"` // the guest to move
 	To   string `json:"to,omitempty"`   // its destination, by default its backup host

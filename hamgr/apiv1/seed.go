@@ -11,15 +11,22 @@ type SeedProgress struct {
 	RemainingSeconds int `json:"remaining_s,omitempty"` // an estimate; absent while it is unknown
 }
 
+// IsSeeding reports whether a guest has a seed that has not failed. The copy of a guest that is off counts as one.
+func (p ProtectionStatus) IsSeeding() bool {
+	return p.Seed.Host+p.Transfer.Host != "" && p.Seed.Problem+p.Transfer.Problem == ""
+}
+
 // Seeding describes the guest's seed in a phrase. It is empty if there is none.
 func (p ProtectionStatus) Seeding() string {
+	text := "seeding its disks on " + p.Seed.Host
 	switch {
-	case p.Seed.Host == "" || p.Seed.Problem != "":
-		return p.Seed.Failure()
+	case !p.IsSeeding():
+		return p.Seed.Failure() + p.Transfer.Failure()
 	case p.Seed.Ready:
 		return "its disks are seeded on " + p.Seed.Host
+	case p.Transfer.Host != "":
+		text = "copying its disks to " + p.Transfer.Host
 	}
-	text := "seeding its disks on " + p.Seed.Host
 	if p.Stats == nil || p.Stats.Seed == nil {
 		return text
 	}

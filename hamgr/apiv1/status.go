@@ -16,6 +16,8 @@ type NodeStatus struct {
 	Suspicions  uint64 `json:"suspicions"` // how often the responding node has suspected it
 	// Faulty lists the kinds of the node's parts that are full, stalled or failed. Status.Parts has the details.
 	Faulty []core.PartKind `json:"faulty,omitempty"`
+	// StoppedLeft names the guests that are off, and that its drain has yet to move or to copy.
+	StoppedLeft []string `json:"stopped_left,omitempty"`
 	// Stays lists the reasons why a drained host cannot be emptied now.
 	Stays []string `json:"stays,omitempty"`
 	Stale bool     `json:"stale,omitempty"` // it comes from the last known state

@@ -36,6 +36,12 @@ func (c *Client) Failover(
 	return send[core.Protection](ctx, c, http.MethodPost, protectionPath(domain)+"/failover"+flag("home", prefer), q)
 }
 
+// MoveOff starts the move of a guest that is off. prefer is as for Failover.
+func (c *Client) MoveOff(ctx context.Context, domain, to string, prefer bool) (core.Protection, error) {
+	path := protectionPath(domain) + "/move" + flag("home", prefer)
+	return send[core.Protection](ctx, c, http.MethodPost, path, apiv1.FailoverRequest{To: to})
+}
+
 // CancelMove withdraws a move whose handover has not begun.
 func (c *Client) CancelMove(ctx context.Context, domain string) (core.Protection, error) {
 	return send[core.Protection](ctx, c, http.MethodDelete, protectionPath(domain)+"/failover", nil)

@@ -13,6 +13,7 @@ type PlannedMove struct {
 	To       string `json:"to"`
 	Reboots  bool   `json:"may_reboot,omitempty"` // in restart mode, QEMU may be unable to live-migrate the guest
 	Obstacle string `json:"stays,omitempty"`      // why the guest cannot move; empty if it can
+	Off      bool   `json:"off,omitempty"`        // it moves without being started
 }
 
 // BalanceExcept plans a move for each guest that is not on its preferred host, in the order of guests. usable reports
@@ -27,7 +28,7 @@ func BalanceExcept(guests []Protection, usable func(host string) bool, refused m
 		}
 		if home := p.HomeHost(); home != "" && home != p.Primary {
 			h := PlannedMove{
-				Domain: p.Domain, From: p.Primary, To: home, Reboots: p.Mode == ModeRestart,
+				Domain: p.Domain, From: p.Primary, To: home, Off: p.Phase == Off, Reboots: p.Mode == ModeRestart && p.Phase != Off,
 				Obstacle: cmp.Or(p.whyNotHome(usable), refused[p.Domain]),
 			}
 			list = append(list, h)
@@ -59,7 +60,7 @@ func (p Protection) whyNotHome(usable func(host string) bool) string {
 		return home + " is down or drained"
 	case slices.Contains(p.Diverged, home):
 		return home + " has a diverged copy of it"
-	case p.Phase != Protected:
+	case p.Phase != Protected && p.Phase != Off:
 		return "it is " + string(p.Phase)
 	case p.Moving || p.Suspended:
 		return "it is moving or suspended"

@@ -29,3 +29,9 @@ func TestBalanceKeepsAnAntiAffinityGroupApart(t *testing.T) {
 		})
 	}
 }
+
+func TestBalanceMovesAGuestThatIsOffWithoutAReboot(t *testing.T) {
+	p := Protection{Order: Order{Domain: "a", Mode: ModeRestart, Prefer: "h2"}, Owner: Owner{Primary: "h1", Phase: Off}}
+	moves := BalanceExcept([]Protection{p}, func(string) bool { return true }, nil)
+	wantEqual(t, "the move", moves[0], PlannedMove{Domain: "a", From: "h1", To: "h2", Off: true})
+}

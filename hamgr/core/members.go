@@ -50,7 +50,7 @@ func removeNode(s *State, c Command) (Event, bool, error) {
 		return Event{}, false, fmt.Errorf("%w: %s is a manager; run hamgr manager remove first", ErrNodeBusy, name)
 	}
 	if !c.HostDown && s.Busy()[name] {
-		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; run hamgr drain first, and hamgr unprotect for guests that are off or were lost there", ErrNodeBusy, name)
+		return Event{}, false, fmt.Errorf("%w: %s has guests or replicas; run hamgr drain first, and hamgr unprotect for guests that are lost, or off on a host that is down", ErrNodeBusy, name)
 	}
 	s.clearReportDrains(name)
 	s.forgetParts(name)

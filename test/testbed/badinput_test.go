@@ -71,7 +71,7 @@ func (r refusals) domains() {
 	r.refused(3, `no guest named "nosuch"`, "protect", "nosuch")
 	r.script("h1", `virsh dumpxml --inactive g1 | sed -e 's/>g1</>off</' -e '/<uuid>/d' -e 's/52:54:00:78:00:01/52:54:00:78:00:02/' > /tmp/off.xml && virsh -q define /tmp/off.xml`)
 	tell(r.T, r.Bed, r.host, "protect", "off")
-	r.refused(4, "is off", "move", "off")
+	r.refused(4, "needs a destination", "move", "off")
 	// Only QEMU knows that it cannot migrate a guest with this device.
 	r.script("h1", `sed -e '/<uuid>/d' -e 's/>g1</>mtp</; s/g1-console/mtp-console/' -e '/<interface/,/<.interface>/d' -e "/type=.usb./s/none/qemu-xhci/" /opt/hamgr/guest/g1.xml > /tmp/mtp.xml && virsh -q create /tmp/mtp.xml`)
 	r.script("h1", `virsh -q qemu-monitor-command mtp '{"execute": "device_add", "arguments": {"driver": "usb-mtp", "id": "phone", "rootdir": "/tmp"}}'`)

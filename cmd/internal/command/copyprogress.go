@@ -22,7 +22,7 @@ func RunningCopies(s apiv1.Status, guest string) map[string]uint64 {
 	copies := map[string]uint64{}
 	for _, p := range s.Protections {
 		migrating := p.Moving && p.Mode == core.ModeRestart && BlockedPort(p) == "" && p.AwaitedFlush() == ""
-		seeding := p.Seed.Host != "" && !p.Seed.Ready && p.Seed.Problem == ""
+		seeding := p.IsSeeding() && !p.Seed.Ready
 		selected := guest == "" || p.Domain == guest
 		if selected && (p.Phase == core.Syncing || migrating || seeding) {
 			copies[p.Domain] = p.Generation

@@ -66,7 +66,7 @@ func OfCluster(s core.State, f Facts) []Problem {
 		if waitsForStorage(s, p) { // The storage is the problem, and a guest agent would not help.
 			facts.ClockLoss, facts.TimerLoss = 0, 0
 		}
-		list = append(list, OfGuest(p, facts, f.Now)...)
+		list = append(list, withSingleCopy(OfGuest(p, facts, f.Now), s, p, f)...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
 		list = append(list, ofNode(s, name, f)...)

@@ -50,6 +50,7 @@ const (
 	SeedFailed   Kind = "seed-failed"   // a drain or a move waits, because its disks cannot be copied
 	NeedsConsent Kind = "needs-consent" // a drain or a move waits, because it would do more harm than was accepted
 	StartFailed  Kind = "start-failed"  // it is off, because a start or a reboot has failed
+	SingleCopy   Kind = "single-copy"   // it is off, and no other host has all of its data
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
 	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that
@@ -117,6 +118,7 @@ var Kinds = map[Kind]traits{
 	SeedFailed:   {severity: warning, advice: "fix the cause, or repeat the drain or the move with --no-seed"},
 	NeedsConsent: {severity: warning},
 	StartFailed:  {severity: major, degrades: true, advice: "fix the cause, then run hamgr start GUEST"},
+	SingleCopy:   {severity: major, degrades: true, advice: "if this persists, run hamgr explain GUEST"},
 	Unreachable:  {severity: major, degrades: true},
 	PortBlocked:  {severity: warning, advisory: true, advice: "wait for the port, or see hamgr check on that host"},
 	ClockDrift:   {severity: warning, advisory: true, advice: "install and start qemu-guest-agent in the guest"},
@@ -130,7 +132,7 @@ var (
 		core.Diverged: Diverged, core.CopyFound: Duplicate, core.DisksOlder: OlderDisks, core.Degraded: Degraded,
 		core.BootSpare: StaleReplica, core.ProbeFailed: ProbeFailed, core.RehearsalFailed: Rehearsal,
 		core.ReplicaMismatch: Mismatch, core.BackupFailed: Backup, core.Together: Together, core.SeedFailed: SeedFailed,
-		core.Start: StartFailed,
+		core.Start: StartFailed, core.CopyOffFailed: SeedFailed,
 	}
 	ofPhase = map[core.Phase]Kind{core.Lost: Lost, core.Solo: Solo, core.Syncing: Syncing, core.Recovering: Recovering}
 )

@@ -89,7 +89,7 @@ func (a *app) planBalance(
 	moves := []core.PlannedMove{}
 	for _, p := range plans {
 		moves = append(moves, core.PlannedMove{
-			Domain: p.Domain, From: p.From, To: p.To, Reboots: p.Reboot != "", Obstacle: p.Stays,
+			Domain: p.Domain, From: p.From, To: p.To, Reboots: p.Reboot != "", Obstacle: p.Stays, Off: p.Off,
 		})
 	}
 	return moves, plans, nil

@@ -19,7 +19,11 @@ func (a *app) runBalance(cmd *cobra.Command, moves []core.PlannedMove, o balance
 		protected, err := a.tryMove(cmd.Context(), move, o, len(out.Failed) > 0)
 		if err == nil {
 			out.Moved = append(out.Moved, move.Domain)
-			a.PrintText(func(w io.Writer) { fmt.Fprintf(w, "%s runs on %s, and is protected\n", move.Domain, move.To) })
+			result := "%s runs on %s, and is protected\n"
+			if move.Off {
+				result = movedOff
+			}
+			a.PrintText(func(w io.Writer) { fmt.Fprintf(w, result, move.Domain, move.To) })
 			continue
 		}
 		out.Failed = append(out.Failed, failedMove{move.Domain, apiv1.AsError(err).Message})
@@ -63,6 +67,10 @@ func (a *app) recheckMove(ctx context.Context, move core.PlannedMove, o balanceO
 
 // moveToPreferred moves a guest to its preferred host, and waits until it is protected again.
 func (a *app) moveToPreferred(ctx context.Context, move core.PlannedMove, o balanceOptions) error {
+	if move.Off {
+		_, err := a.runMoveOff(ctx, move.Domain, move.To, false)
+		return err
+	}
 	q := apiv1.FailoverRequest{To: move.To, NoSeed: o.noSeed, Consent: &core.Consent{All: o.consent.For(move.Domain)}}
 	if err := a.runFailover(ctx, move.Domain, q); err != nil {
 		return err

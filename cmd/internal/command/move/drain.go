@@ -2,9 +2,7 @@ package move
 
 import (
 	"context"
-	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +20,7 @@ type drainResult struct {
 	Node   string `json:"node"`
 	State  string `json:"state"`
 	DryRun bool   `json:"dry_run,omitempty"`
-	// Guests and Replicas are the protected guests that were running on the host, or had their replica there.
+	// Guests and Replicas are the protected guests that were on the host, or had their replica there.
 	Guests   []string `json:"guests,omitempty"`
 	Replicas []string `json:"replicas,omitempty"`
 	// NotProtected lists those of Guests and Replicas that have no complete replica now.
@@ -50,6 +48,7 @@ func (a *app) drain() *cobra.Command {
 		Long: `Move all protected guests and replicas off a host (by default, this one), which receives no new ones
 until hamgr undrain. Unprotected guests are only listed. Each guest stays protected while its disks are copied (seeded),
 and lacks a replica only while its memory is copied. With only two hosts, guests run without a replica.
+Stopped guests move too, without being started.
 
 The command first prints its plan, and asks on a terminal before rebooting a guest in restart mode that cannot be
 migrated. A guest that would need an unannounced reboot or loss of its replica waits until you repeat the command with
@@ -81,7 +80,8 @@ plan, unless you pass --only-allowed or an --allow flag.`,
 			}
 
 			work := apiv1.Work{
-				Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, Allowed: allowed.consent(),
+				Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, KeepStopped: q.KeepStopped,
+				Allowed: allowed.consent(),
 			}
 			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
 			if !unattended {
@@ -111,14 +111,7 @@ plan, unless you pass --only-allowed or an --allow flag.`,
 			if err := a.checkReplicas(ctx, &r, await); err != nil {
 				return err
 			}
-			return a.Print(r, func(w io.Writer) {
-				if len(r.Stopped) > 0 {
-					fmt.Fprintf(w, "%s is drained, but still holds %s. A guest moves only while it runs, "+
-						"so run hamgr start before you erase this host.\n", r.Node, strings.Join(r.Stopped, ", "))
-					return
-				}
-				fmt.Fprintln(w, r.Node, "is drained: no protected guests or replicas remain")
-			})
+			return a.Print(r, func(w io.Writer) { showDrained(w, r, q) })
 		},
 	}
 	f := c.Flags()
@@ -126,6 +119,7 @@ plan, unless you pass --only-allowed or an --allow flag.`,
 	f.BoolVar(&q.UntilRestart, "until-restart", false, "return the host to service when its daemon restarts")
 	f.BoolVar(&await, "wait", true, "wait until the affected guests are protected again; off with --until-restart")
 	f.BoolVar(&dryRun, "dry-run", false, "show what would be moved, without moving it")
+	f.BoolVar(&q.KeepStopped, "keep-stopped", false, "leave stopped guests and their replicas in place, as --until-restart does")
 	addNoSeedFlag(c, &q.NoSeed)
 	allowed.addFlags(a, c)
 	return command.WithYesFlag(c)

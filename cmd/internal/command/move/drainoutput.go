@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -39,6 +40,19 @@ func (a *app) confirmDrain(cmd *cobra.Command, r drainResult, allowed allowance,
 		otherwise = "All protected guests and replicas will be moved off " + r.Node + "."
 	}
 	return confirmHarm(cmd, r.Plan, allowed.questions(r.Plan, core.Harm{Reboot: true}), otherwise)
+}
+
+func showDrained(w io.Writer, r drainResult, q apiv1.DrainRequest) {
+	if len(r.Stopped) == 0 {
+		fmt.Fprintln(w, r.Node, "is drained: no protected guests or replicas remain")
+		return
+	}
+	advice := "see hamgr explain for each guest"
+	if q.KeepStopped || q.UntilRestart {
+		advice = "drain it without --keep-stopped or --until-restart"
+	}
+	fmt.Fprintf(w, "%s is drained, but still holds %s. Before you erase this host, %s.\n", r.Node,
+		strings.Join(r.Stopped, ", "), advice)
 }
 
 func showDrainPlan(w io.Writer, r drainResult) {

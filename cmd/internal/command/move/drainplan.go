@@ -14,7 +14,8 @@ import (
 // planDrain adds the leader's plan to r, or returns why there is none. With brief, it waits only a moment for the
 // leader.
 func (a *app) planDrain(ctx context.Context, r *drainResult, s apiv1.Status, w apiv1.Work, brief bool) (err error) {
-	if len(r.Guests)+len(r.Replicas) == 0 && s.Known() == nil {
+	movesStopped := len(r.Stopped) > 0 && !w.KeepStopped && !w.UntilRestart
+	if len(r.Guests)+len(r.Replicas) == 0 && !movesStopped && s.Known() == nil {
 		return nil
 	}
 	if brief {
@@ -25,11 +26,22 @@ func (a *app) planDrain(ctx context.Context, r *drainResult, s apiv1.Status, w a
 
 	r.Exposure = map[string]int{}
 	r.Plan, err = a.askForPlan(ctx, w)
+	planned := map[string]bool{}
 	for _, p := range r.Plan {
+		planned[p.Domain] = true
 		if p.ExposedSeconds > 0 {
 			r.Exposure[p.Domain] = p.ExposedSeconds
 		}
+		if p.Off && p.From == r.Node {
+			r.Guests = append(r.Guests, p.Domain)
+		} else if p.Off {
+			r.Replicas = append(r.Replicas, p.Domain)
+		}
 	}
+	s.Protections = slices.DeleteFunc(slices.Clone(s.Protections), func(p apiv1.ProtectionStatus) bool {
+		return planned[p.Domain]
+	})
+	r.Stopped = s.StoppedOn(r.Node)
 	return err
 }
 

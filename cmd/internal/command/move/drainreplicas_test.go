@@ -60,6 +60,7 @@ func TestDrainNamesStoppedGuests(t *testing.T) {
 	n := newNode(t)
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
 	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
+	n.Answers["POST /v1/plan"] = []any{[]core.GuestPlan{}} // as in a cluster with an older host
 	replica := commandtest.ThreeHosts(core.Off, "h2", "")
 	replica.Protections[0].Spare.Node = "h1"
 	for want, s := range map[string]apiv1.Status{
@@ -69,7 +70,7 @@ func TestDrainNamesStoppedGuests(t *testing.T) {
 	} {
 		n.Answers["GET /v1/status"] = []any{s}
 		n.Want(t, 0, "is not running: "+want, "", "drain", "h1", "--dry-run")
-		n.Want(t, 0, "h1 is drained, but still holds "+want, "", "drain", "h1")
+		n.Want(t, 0, "h1 is drained, but still holds "+want+". Before you erase this host, see", "", "drain", "h1")
 		d, err := apiv1.WatchDrained("h1", false, nil)(s)
 		if err != nil || !d.Empty || strings.Join(d.Stopped, ", ") != want {
 			t.Errorf("got %+v (%v), want a finished drain that names %s", d, err, want)

@@ -18,7 +18,7 @@ func (a *app) move() *cobra.Command {
 		Short: "Live-migrate a guest to another host",
 		Long: `Live-migrate a protected guest, by default to its backup host, without losing packets. For another host,
 hamgr first copies (seeds) the disks while the guest stays protected. It lacks a replica only while its memory is
-copied. In restart mode, a guest that QEMU cannot migrate is rebooted.
+copied. In restart mode, a guest that QEMU cannot migrate is rebooted. A stopped guest moves without being started.
 
 The command first prints its plan, and asks on a terminal before a reboot or a loss of the replica. If either becomes
 necessary unannounced, the guest stays where it is, unless you pass an --allow flag.`,
@@ -34,7 +34,7 @@ necessary unannounced, the guest stays where it is, unless you pass an --allow f
 		if err != nil {
 			return err
 		}
-		pending := p.Destination != "" || p.Moving || p.NeedsReboot != ""
+		pending := p.Destination != "" || p.Moving || p.NeedsReboot != "" || p.Transfer.Move
 		if cancel || q.To == p.Primary && pending && !dryRun {
 			return a.cancelMove(cmd.Context(), p.Protection)
 		}
@@ -46,6 +46,9 @@ necessary unannounced, the guest stays where it is, unless you pass an --allow f
 		}
 		if q.Consent, err = a.confirmMove(cmd, work, allowed); err != nil {
 			return err
+		}
+		if p.Phase == core.Off {
+			return a.moveOff(cmd, p.Domain, q.To)
 		}
 		return move(cmd, args)
 	}

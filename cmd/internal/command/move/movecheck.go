@@ -24,8 +24,6 @@ func checkMove(s apiv1.Status, args []string, q *apiv1.FailoverRequest) (apiv1.P
 		err = s.NoSuchHost(q.To)
 	case p.Phase == core.Lost:
 		err = apiv1.Failure(apiv1.CodeConflict, start, "cannot move %s: it is lost and not running", p.Domain)
-	case p.Phase == core.Off:
-		err = apiv1.Failure(apiv1.CodeConflict, start, "cannot move %s: it is off", p.Domain)
 	}
 	return p, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -48,6 +49,9 @@ func describePlan(p core.GuestPlan) string {
 		text = p.Domain + " will stay on " + p.From
 	}
 
+	if p.Off {
+		return strings.TrimSuffix(text+" without being started, with its replica on "+p.Backup, ", with its replica on ")
+	}
 	if p.NoReplica != "" {
 		return text + ", and then run without a replica: " + p.NoReplica
 	}

@@ -1,0 +1,64 @@
+package move
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
+)
+
+// movedOff is the output for a guest that has moved while it was off, and its new host.
+const movedOff = "%s is on %s now, and stays off\n"
+
+// moveOff is hamgr move for a guest that is off.
+func (a *app) moveOff(cmd *cobra.Command, guest, to string) error {
+	keep, _ := cmd.Flags().GetBool("keep-home")
+	limit, _ := cmd.Flags().GetDuration("timeout")
+	if !cmd.Flags().Changed("timeout") {
+		limit += command.SyncTimeout
+	}
+	ctx, cancel := a.WithCopyTimeout(cmd.Context(), guest, limit, nil)
+	defer cancel()
+	p, err := a.runMoveOff(ctx, guest, to, !keep)
+	if err != nil {
+		return err
+	}
+	return a.Printf(p, movedOff, p.Domain, p.Primary)
+}
+
+// runMoveOff moves a guest that is off, and waits until it has arrived.
+func (a *app) runMoveOff(ctx context.Context, guest, to string, prefer bool) (core.Protection, error) {
+	p, err := a.Client().MoveOff(ctx, guest, to, prefer)
+	if command.HasCode(err, apiv1.CodeNotFound) { // The guest and the host are known, but an older node lacks the route.
+		err = apiv1.Failure(apiv1.CodeConflict, "upgrade all hosts, or run hamgr start "+shell.Arg(guest)+" first",
+			"cannot move %s while it is off: %s", guest, apiv1.AsError(err).Message)
+	}
+	if err != nil || !p.Transfer.Move { // It has arrived already.
+		return p, err
+	}
+
+	to, narrate, failure := p.Transfer.Host, a.NewNarrator(), "the move was cancelled"
+	return a.AwaitGuest(ctx, p, func(core.Protection) error {
+		return apiv1.Failure(apiv1.CodeFailed,
+			"it will move when the copy completes, unless you run hamgr move --cancel "+shell.Arg(guest),
+			"%s is still being copied to %s", guest, to)
+	}, func(p apiv1.ProtectionStatus) (bool, error) {
+		switch {
+		case p.Primary == to:
+			return true, nil
+		case p.Phase != core.Off:
+			failure = "it was started"
+		case p.Transfer.Move:
+			if p.Transfer.Problem != "" {
+				failure = p.Transfer.Failure()
+			}
+			narrate(guest + ": " + p.Seeding())
+			return false, nil
+		}
+		return true, apiv1.Failure(apiv1.CodeRefused, command.SeeEvents, "%s stays on %s: %s", guest, p.Primary, failure)
+	})
+}
