@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -17,20 +16,11 @@ import (
 
 // moveOff moves a guest that is off. Its disks stay on its present host, so the move needs no consent.
 func (s *Server) moveOff(r *http.Request, p core.Protection, q apiv1.FailoverRequest) (any, error) {
-	st, name := s.Cluster.State(), shell.Arg(p.Domain)
-	to := cmp.Or(q.To, replicaHost(st, p))
-	switch {
-	case p.Phase != core.Off:
-		return nil, apiv1.Failure(apiv1.CodeConflict, "see hamgr status "+name, "%s is not off: it is %s", p.Domain, p.Phase)
-	case !st.Knows(core.MoveOff):
-		return nil, apiv1.Failure(apiv1.CodeConflict, "upgrade all hosts, or run hamgr start "+name+" first",
-			"cannot move %s while it is off, because a host runs an older hamgr", p.Domain)
-	case to == "":
-		return nil, apiv1.Failure(apiv1.CodeConflict, "run hamgr move "+name+" HOST",
-			"%s has no replica, so its move needs a destination", p.Domain)
-	case to == p.Primary:
-		return nil, apiv1.Failure(apiv1.CodeConflict, "choose another host", "%s is already on %s", p.Domain, to)
-	case p.Transfer.Move && p.Transfer.Host == to: // The request is being repeated.
+	to, err := s.rules().MoveOff(p, q.To)
+	if err != nil {
+		return nil, err
+	}
+	if p.Transfer.Move && p.Transfer.Host == to { // The request is being repeated.
 		return p, nil
 	}
 
@@ -54,13 +44,14 @@ func (s *Server) moveOff(r *http.Request, p core.Protection, q apiv1.FailoverReq
 }
 
 // orderedWhileOff is ordered for a guest that is off. A copy of its disks raises its generation at any time, so the
-// command is made from the newest state, as long as the guest is still off on the same host.
+// command is made from the newest state, as long as the guest is still off, on its host or on that of its move.
 func (s *Server) orderedWhileOff(
 	r *http.Request, p core.Protection, command func(core.State, core.Protection) core.Command,
 ) (core.Protection, error) {
 	for attempt := 1; ; attempt++ {
 		result, err := s.ordered(r, command(s.Cluster.State(), p))
-		overtaken := result.Generation != p.Generation && result.Phase == core.Off && result.Primary == p.Primary
+		inPlace := result.Primary == p.Primary || result.Primary == p.Transfer.Host
+		overtaken := result.Generation != p.Generation && result.Phase == core.Off && inPlace
 		if !core.Refused(err) || !overtaken || attempt == maxOffAttempts {
 			return result, err
 		}
@@ -70,14 +61,6 @@ func (s *Server) orderedWhileOff(
 
 // maxOffAttempts limits the attempts of orderedWhileOff.
 const maxOffAttempts = 3
-
-// replicaHost returns the host with a guest's replica, or "". That of a guest that is off may be stale.
-func replicaHost(st core.State, p core.Protection) string {
-	if p.Phase == core.Off {
-		return st.Nodes[p.Spare.Node].Name
-	}
-	return p.Backup
-}
 
 // addStopped adds the guests that are off, and that the drain of a host has yet to move, with their obstacles.
 func (s *Server) addStopped(st core.State, n *apiv1.NodeStatus) {

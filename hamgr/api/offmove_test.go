@@ -78,6 +78,17 @@ func TestStartOvertakesACopy(t *testing.T) {
 	}
 }
 
+func TestStartFollowsAMoveThatHasJustEnded(t *testing.T) {
+	w := worldWithStoppedGuest(t)
+	w.must(t, w.agreed.MoveCommand(w.agreed.Protections["web1"], "h4", false))
+	outdated := w.agreed.Protections["web1"]
+	w.must(t, core.Command{Kind: core.MovedOff, Domain: "web1", Generation: outdated.Generation})
+	got, err := w.nodes["h1"].server.start(httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", nil), outdated, apiv1.FailoverRequest{})
+	if p, _ := got.(core.Protection); err != nil || p.Phase != core.Recovering || p.Primary != "h4" {
+		t.Errorf("got %+v and %v, want the guest to start on h4", got, err)
+	}
+}
+
 func TestDrainOfAStoppedGuest(t *testing.T) {
 	for _, c := range []struct {
 		host string

@@ -142,8 +142,8 @@ func (w *planning) validate() error {
 func (w *planning) destination(p core.Protection) string {
 	switch {
 	case w.Drain == p.Primary, w.Move == p.Domain:
-		return cmp.Or(w.To, replicaHost(w.st, p), p.Primary)
-	case w.Drain != "" && w.Drain == replicaHost(w.st, p):
+		return cmp.Or(w.To, w.st.ReplicaHost(p), p.Primary)
+	case w.Drain != "" && w.Drain == w.st.ReplicaHost(p):
 		return p.Primary
 	case w.Balance && p.HomeHost() != p.Primary && (len(w.Guests) == 0 || slices.Contains(w.Guests, p.Domain)):
 		return p.HomeHost()

@@ -66,6 +66,8 @@ func TestActionsPredictTheAnswers(t *testing.T) {
 			name, action, method, route = "unprotect", p.Actions.Unprotect, http.MethodDelete, path
 		case p.Actions.StartStale != nil && random.IntN(2) == 0:
 			name, action, q.LoseNewer = "stale", p.Actions.StartStale, true
+		case p.Phase == core.Off && random.IntN(2) == 0:
+			name, action, route = "move while off", p.Actions.Move, path+"/move"
 		case action == nil && w.dead["h1"]: // The leader accepts a move that cannot happen.
 			continue
 		case action == nil:
@@ -73,7 +75,7 @@ func TestActionsPredictTheAnswers(t *testing.T) {
 		}
 		var after core.Protection
 		err = c.Do(t.Context(), method, route, q, &after)
-		host := cmp.Or(after.Destination, after.Primary)
+		host := cmp.Or(after.Destination, after.Transfer.Host, after.Primary)
 		if after.Moving {
 			host = after.Backup
 		}
@@ -82,7 +84,7 @@ func TestActionsPredictTheAnswers(t *testing.T) {
 		}
 		seen[fmt.Sprint(name, " ", action.Possible)]++
 	}
-	if len(seen) < 7 {
+	if len(seen) < 9 {
 		t.Errorf("got only %v, want each action both accepted and refused", seen)
 	}
 }

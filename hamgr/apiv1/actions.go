@@ -112,6 +112,8 @@ func (o *offerer) forGuest(guest *ProtectionStatus) (a GuestActions) {
 	switch {
 	case p.Phase == core.Off:
 		a.Start, a.StartStale = o.starts(p, o.StartOff)
+		to, err := o.MoveOff(p, "")
+		a.Move = o.offer(Action{Host: to}, err)
 	case p.Phase == core.Lost:
 		a.Start, a.StartStale = o.starts(p, o.StartLost)
 	case awaitsOthers:
@@ -202,7 +204,7 @@ func (o *offerer) checkDrain(host string) error {
 	}
 	var guests []core.Protection
 	for i := range o.status.Protections {
-		if p := &o.status.Protections[i]; p.Primary == host || p.Backup == host {
+		if p := &o.status.Protections[i]; p.Primary == host || p.Backup == host || p.Spare.Node == host {
 			guests = append(guests, p.Protection)
 		}
 	}

@@ -32,6 +32,14 @@ func TestActions(t *testing.T) {
 	complete, stale := withSpare(core.Spare{Complete: true}), withSpare(core.Spare{})
 	notBooted, noDisks := withSpare(core.Spare{NotBooted: "no memory"}), withPart("h1", core.StoragePart, core.HealthFailed)
 	former := guestWith(func(p *ProtectionStatus) { p.Former = "h2" })
+	noDiskDir := func(s *Status) {
+		s.Parts["h2"] = []core.PartRecord{{Part: core.Part{Kind: core.StoragePart, Health: core.HealthFailed, Pools: []string{""}}}}
+	}
+	current := func(s *Status) {
+		for i := range s.Nodes {
+			s.Nodes[i].RunID = core.NewRunID("run")
+		}
+	}
 	depends := guestWith(func(p *ProtectionStatus) { p.Wait = core.Wait{Code: core.WaitDependency, For: "db"} })
 
 	for name, c := range map[string]struct {
@@ -72,6 +80,18 @@ func TestActions(t *testing.T) {
 		"off, dead, stale": {edits{off, dead, stale}, want{
 			"start": "its newest disks are on h1", "stale": "lose all writes after 1970-01-01T00:00:00Z. h1 must be powered off",
 		}},
+
+		"off, moves":           {edits{current, off, stale}, want{"move": "yes h2: "}},
+		"off, older hosts":     {edits{off, complete}, want{"move": "older hamgr"}},
+		"off, nowhere to move": {edits{current, off}, want{"move": "needs a destination; run hamgr move g HOST"}},
+		"off, no source":       {edits{current, off, complete, dead}, want{"move": "to h2: h1 is unreachable"}},
+		"off, no own disks":    {edits{current, off, complete, noDisks}, want{"move": "on h1 has failed"}},
+		"off, target down":     {edits{current, off, complete, hostIn(2, "silent")}, want{"move": "h2 is silent"}},
+		"off, target drained":  {edits{current, off, complete, hostDrained(2)}, want{"move": "h2 is not in service", "drain": "yes"}},
+		"off, target faulty": {edits{current, off, complete, noDiskDir}, want{
+			"move": "on h2 has failed",
+		}},
+		"off, alone": {edits{current, off, complete, hostDrained(2), hostDrained(3)}, want{"drain": "no: nothing can leave h1"}},
 
 		"lost":            {edits{lost, stale}, want{"start": "yes h1", "stale": "yes h2", "move": "-", "unprotect": "yes : "}},
 		"lost, dead":      {edits{lost, dead}, want{"start": "newest copy is on h1, which is silent", "stale": "-"}},

@@ -65,6 +65,41 @@ func (r Rules) MoveTo(p core.Protection, to string, now bool) error {
 	return nil
 }
 
+// MoveOff returns the destination of a guest that is to move while it is off. If to is empty, that is the host of its
+// replica.
+func (r Rules) MoveOff(p core.Protection, to string) (string, error) {
+	name := shell.Arg(p.Domain)
+	to = cmp.Or(to, r.State.ReplicaHost(p))
+	refuse := func(advice, why string) (string, error) {
+		return to, Failure(CodeConflict, advice, "%s cannot move to %s: %s", p.Domain, to, why)
+	}
+	fault, failed := r.State.FailedStorage(p, to)
+	switch dead, why := r.Dead(p.Primary); {
+	case p.Phase != core.Off:
+		return "", Failure(CodeConflict, "see hamgr status "+name, "%s is not off: it is %s", p.Domain, p.Phase)
+	case !r.State.Knows(core.MoveOff):
+		return "", Failure(CodeConflict, "upgrade all hosts, or run hamgr start "+name+" first",
+			"cannot move %s while it is off, because a host runs an older hamgr", p.Domain)
+	case to == "":
+		return "", Failure(CodeConflict, "run hamgr move "+name+" HOST",
+			"%s has no replica, so its move needs a destination", p.Domain)
+	case to == p.Primary:
+		return "", Failure(CodeConflict, "choose another host", "%s is already on %s", p.Domain, to)
+	case dead:
+		return refuse("see hamgr explain "+name, why)
+	case r.State.TransferObstacle(p) != "":
+		return refuse("see hamgr explain "+name, r.State.TransferObstacle(p))
+	case r.State.Nodes[to].Name == "": // The plan reports an unknown host.
+	case r.StateOf(to) != "alive":
+		return refuse("see hamgr node list", to+" is "+r.StateOf(to))
+	case !r.State.Nodes[to].Usable():
+		return refuse("choose another host", to+" is not in service")
+	case failed:
+		return refuse("repair it, or choose another host", fault.Describe(to))
+	}
+	return to, nil
+}
+
 // StartOff reports whether a guest that is off boots from its replica, instead of on its own host. Using a stale replica
 // is the user's decision.
 func (r Rules) StartOff(p core.Protection, loseNewer bool) (fromReplica bool, _ error) {

@@ -2,7 +2,7 @@ package core
 
 import "slices"
 
-// DrainIsStuck reports whether a drain would leave all running guests and their replicas on a host, because the hosts
+// DrainIsStuck reports whether a drain would leave all guests and their replicas on a host, because the hosts
 // for their next replicas are not available. guests are those that use the host. Unlike a plan, it ignores capacity.
 func (s State) DrainIsStuck(host string, guests []Protection, available []string) (stuck bool) {
 	n := s.Nodes[host]
@@ -10,6 +10,12 @@ func (s State) DrainIsStuck(host string, guests []Protection, available []string
 	s.Nodes = with(s.Nodes, host, n)
 
 	for _, p := range guests {
+		if s.OffLeaves(p, host) {
+			if slices.ContainsFunc(available, func(other string) bool { return other != p.Primary && other != host }) {
+				return false
+			}
+			stuck = true
+		}
 		if !p.runs() {
 			continue
 		}

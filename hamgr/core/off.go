@@ -71,3 +71,11 @@ func started(_ State, p *Protection, _ Command) (Event, error) {
 	p.forgetRefusals()
 	return Event{Node: p.Primary}, nil
 }
+
+// ReplicaHost returns the host with a guest's replica, or "". That of a guest that is off may be stale.
+func (s State) ReplicaHost(p Protection) string {
+	if p.Phase == Off {
+		return s.Nodes[p.Spare.Node].Name
+	}
+	return p.Backup
+}
