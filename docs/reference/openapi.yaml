@@ -2730,6 +2730,39 @@ paths:
       tags:
         - protections
       x-required-role: operator
+  /v1/protections/{domain}/move:
+    post:
+      description: 'Required role: operator.'
+      operationId: post-v1-protections-domain-move
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+        - description: Make the destination the guest's preferred host. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: home
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/FailoverRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/core.Protection'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Move a guest that is off, without starting it
+      tags:
+        - protections
+      x-required-role: operator
   /v1/protections/{domain}/power:
     delete:
       description: 'A shutdown that the guest has begun continues. Required role: operator.'
@@ -3912,6 +3945,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.Consent'
             - type: "null"
+        keep_stopped:
+          type: boolean
         no_seed:
           type: boolean
         until_restart:
@@ -4071,7 +4106,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, detour, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, slow-timers, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, detour, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, single-copy, slow-timers, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string
@@ -5116,6 +5151,12 @@ components:
         state:
           type: string
         stays:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        stopped_left:
           items:
             type: string
           type:
@@ -6673,6 +6714,8 @@ components:
           type:
             - array
             - "null"
+        keep_stopped:
+          type: boolean
         move:
           type: string
         no_seed:
@@ -8038,7 +8081,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, detour, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, slow-timers, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
+          description: 'Known values: at-risk, backup-failed, clock-drift, degraded, detour, diverged, duplicate, guest-network, host-down, host-problem, host-reported, host-stopping, last-vote, lost, member-down, needs-consent, network, no-capacity, no-leader, older-disks, paused, port-blocked, probe-failed, receiver, recovering, rehearsal-failed, replica-mismatch, seed-failed, single-copy, slow-timers, solo, stale-replica, stale-share, start-failed, starting, state-disk, storage, syncing, together, unprotected, unreachable, waiting, witness-down.'
           type: string
         message:
           type: string
