@@ -6,17 +6,19 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/pools"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 )
 
-// Needs returns what a running guest requires of its backup host. Without copyShared, its disks on shared storage need
-// only overlays.
+// Needs returns what a guest requires of its backup host. Without copyShared, its disks on shared storage need only
+// overlays.
 func (a *Agent) Needs(ctx context.Context, name string, copyShared bool) (apiv1.GuestNeeds, error) {
 	i, err := a.lookup(ctx, name)
 	if err != nil {
 		return apiv1.GuestNeeds{}, err
 	}
-	if !i.Running() && !i.Sleeps() { // The version of its QEMU would be unknown.
+	off := i.IsOff() && a.node.Cluster.State().Protections[name].Phase == core.Off
+	if !i.Running() && !i.Sleeps() && !off { // The version of its QEMU would be unknown.
 		return apiv1.GuestNeeds{}, fmt.Errorf("%s is %s on %s", name, i.State, a.node.Name)
 	}
 	a.expireSamples(name, sampleAgeForLeader)

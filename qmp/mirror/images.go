@@ -24,7 +24,7 @@ type Image struct {
 func ReadImagesAs(
 	ctx context.Context, user *syscall.Credential, limit time.Duration, emulator string, images []Image,
 ) (conns []net.Conn, stop func(), err error) {
-	args := []string{emulator, "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none"}
+	args := bareArguments(emulator)
 	var disks []Disk
 	for i, image := range images {
 		node := fmt.Sprint("disk", i)
@@ -60,6 +60,30 @@ func ReadImagesAs(
 		return nil, nil, fmt.Errorf("open %s with QEMU: %w", images[0].Path, err)
 	}
 	return conns, stop, nil
+}
+
+func bareArguments(emulator string) []string {
+	return []string{emulator, "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none"}
+}
+
+// StartBare is ReadImagesAs for a caller that opens the images itself, through the monitor.
+func StartBare(
+	ctx context.Context, user *syscall.Credential, limit time.Duration, emulator string,
+) (monitor *qmp.Client, stop func(), err error) {
+	q, err := qmp.StartProcessAs(ctx, user, bareArguments(emulator))
+	if err != nil {
+		return nil, nil, err
+	}
+	stop = func() { go q.Stop() } // A QEMU that waits for a disk may not end for long.
+
+	opening, cancel := context.WithTimeout(q.Ctx, limit)
+	defer cancel()
+	socket, err := qmp.NewSocket(opening, q.Monitor)
+	if err != nil {
+		defer stop()
+		return nil, nil, fmt.Errorf("start a QEMU to read images: %w", explain(ctx, q, err))
+	}
+	return qmp.New(socket), stop, nil
 }
 
 // explain replaces the error of a lost monitor connection with the reason that QEMU printed before it exited.

@@ -33,6 +33,11 @@ func TrackWrites(ctx context.Context, n *node.Node, p core.Protection) {
 	diskmirror.TrackWrites(ctx, n, p)
 }
 
+// CopyOff makes one attempt to copy or move a guest that is off. progress receives bytes.
+func CopyOff(ctx context.Context, n *node.Node, p core.Protection, progress func(done, total uint64)) {
+	replication.CopyOff(ctx, n, p, progress)
+}
+
 // ImagesChanged reports whether somebody may have written to the images of a guest that is off.
 func ImagesChanged(n *node.Node, p core.Protection) bool { return diskmirror.ImagesChanged(n, p) }
 

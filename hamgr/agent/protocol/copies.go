@@ -59,6 +59,9 @@ func CareOf(node, name string, s core.State, here Local) Care {
 		return careElsewhere(node, p, here)
 	}
 	c := Care{Reconnect: here.CutOff && MayKeep(p, 0), SwitchAutostart: here.Autostart && p.Autostart}
+	if p.Transfer.Move && p.Transfer.Active() { // The move may be complete already. Otherwise Started ends it.
+		c.CutOff, c.Reconnect = here.Stray, false
+	}
 	switch {
 	case here.Autostart && !p.Autostart:
 		c.Tell = core.AutostartNoted

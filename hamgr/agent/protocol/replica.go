@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"cmp"
+
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -23,8 +25,8 @@ const (
 // Admit says whether node is to take replica r, by a state not older than the primary's.
 func Admit(node string, s core.State, r Replica) Refusal {
 	p, ok := s.Protections[r.Domain]
-	if p.Phase == core.Off { // the last writes
-		p.Backup = p.Keeper
+	if p.Phase == core.Off { // a transfer, or the last writes
+		p.Backup = cmp.Or(p.Transfer.Host, p.Keeper)
 	}
 	switch {
 	case !ok || p.Backup != node || p.UUID != r.UUID:

@@ -48,6 +48,7 @@ type Owner interface {
 type Host struct {
 	// A test without QEMU and storage pools replaces these functions before it calls Serve.
 	Boot     func(context.Context, *virt.Host, standby.Spec) ([]virt.NIC, error)
+	Define   func(context.Context, *virt.Host, standby.Spec) error
 	TryBoot  func(context.Context, *virt.Host, standby.Spec) error
 	Place    func(context.Context, *node.Node, diskstore.Guest, []wire.Disk) storage.Pools
 	OpenBase func(context.Context, storage.Base, time.Duration) (BaseReader, error)
@@ -89,7 +90,7 @@ type Host struct {
 // New returns a host without replicas.
 func New(n *node.Node, o Owner) *Host {
 	h := &Host{
-		Boot: standby.Boot, TryBoot: standby.TryBoot, Place: pools.ForNewCopy,
+		Boot: standby.Boot, Define: standby.Define, TryBoot: standby.TryBoot, Place: pools.ForNewCopy,
 		node: n, owner: o, startStandby: startQEMU, slots: map[string]*slot{}, changed: make(chan struct{}, 1),
 		reserve: (*storage.Replica).Reserve, lender: storage.Lender{Free: node.FreeMemory},
 		history: failoverHistory{Record: durable.Record[[]apiv1.Failover](filepath.Join(n.DataDir, "failovers.json"))},

@@ -39,7 +39,7 @@ func (r *replica) open() error {
 	var err error
 	if !h.Boot {
 		err = r.prepareStandby(ctx)
-	} else if !h.Last {
+	} else if !h.IsSingle() {
 		err = r.tryBoot(ctx)
 	}
 	r.noteRefusedBases(err)

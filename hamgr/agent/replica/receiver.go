@@ -146,6 +146,9 @@ func (c *receiver) commitDisks(epoch uint64) error {
 	if err := c.replica.disks.Commit(epoch); err != nil {
 		return err
 	}
+	if c.hello.Off {
+		return c.replica.completeOff()
+	}
 	if c.hello.Last {
 		return c.replica.disks.Seal()
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,8 +95,11 @@ func (r *replica) reportFailure(cause string) {
 func (r *replica) giveUp(ctx context.Context, cause string) bool {
 	r.log.Warn(cause, "generation", r.hello.Generation)
 	c := core.Command{Kind: core.GoSolo, Backup: r.node.Name, Cause: cause}
+	if r.hello.Off {
+		c.Kind = core.CopyOffFailed
+	}
 	return r.host.tell(ctx, guestIn(r.hello), c, func(p core.Protection) bool {
-		return p.Backup == r.node.Name && p.Generation == r.hello.Generation
+		return cmp.Or(p.Backup, p.Transfer.Host) == r.node.Name && p.Generation == r.hello.Generation
 	})
 }
 

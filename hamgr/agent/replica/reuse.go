@@ -56,6 +56,9 @@ func (h *Host) reuseCopy(p *plan) (*storage.Disks, protocol.Resync, error) {
 	dirs.Lock()
 	defer dirs.Unlock()
 	h.endSnapshotsOf(hello.Domain)
+	if hello.Off && p.current().Bootable() { // The primary has restarted before it could report that copy.
+		return nil, "", errors.New("it has been copied in this generation before")
+	}
 	copies, err := h.reusableCopies(p)
 	if err != nil {
 		return nil, "", err

@@ -116,7 +116,7 @@ func (s *slot) followCluster() {
 			s.restore(*order)
 		case r != nil && (closed || r.obsolete(known)):
 			s.discard()
-		case s.state == waiting && r.hello.Last && r.conn != nil: // A guest that was shut down sends nothing more.
+		case s.state == waiting && r.hello.IsSingle() && r.conn != nil: // A guest that was shut down sends nothing more.
 			s.discard()
 		case r == nil && ordered && !closed:
 			s.load(*order)

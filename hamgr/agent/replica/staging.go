@@ -21,7 +21,7 @@ func (r *replica) prepareDisks() error {
 			return err
 		}
 	}
-	if len(r.hello.Disks) == 0 && !r.hello.Boot {
+	if len(r.hello.Disks) == 0 && (!r.hello.Boot || r.hello.Off) {
 		return nil
 	}
 	if err := r.disks.WriteHello(r.hello); err != nil {

@@ -38,8 +38,8 @@ func (h *Host) withdrawLostStale(ctx context.Context, p core.Protection) (withdr
 	return true
 }
 
-// withdrawCompleteness tells the cluster if the replica of a guest that is off has been altered in its pool. It stays a
-// stale replica, so that an operator can still boot it.
+// withdrawCompleteness tells the cluster if the replica of a guest that is off has been altered in its pool, or was
+// promoted for a move that has not completed. It stays a stale replica, so that an operator can still boot it.
 func (h *Host) withdrawCompleteness(ctx context.Context, p core.Protection) {
 	if p.Phase != core.Off || p.Spare.Node != h.node.Name || !p.Spare.Complete {
 		return
@@ -48,7 +48,7 @@ func (h *Host) withdrawCompleteness(ctx context.Context, p core.Protection) {
 	dirs.Lock()
 	c, _, _ := h.newestBootable(p) // A copy that cannot be read is not known to be altered.
 	dirs.Unlock()
-	if !c.Info.Altered {
+	if !c.Info.Altered && (c.Role != core.RolePrimary || p.Transfer.Active()) {
 		return
 	}
 

@@ -1,6 +1,7 @@
 package definition
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -48,6 +49,24 @@ func discardSavedMemory(h *virt.Host, d *libvirt.Domain) error {
 		return err
 	}
 	return d.ManagedSaveRemove(0)
+}
+
+// CheckNoSavedMemory returns an error if a guest's next start would resume it from memory that only this host has.
+func CheckNoSavedMemory(ctx context.Context, h *virt.Host, name string) error {
+	return h.WithDomain(ctx, name, "look for the saved memory of", func(d *libvirt.Domain) error {
+		if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
+			return err
+		}
+		return errors.New("its saved memory would be lost; start it, or run virsh managedsave-remove")
+	})
+}
+
+// Arrived completes the definition of a guest that has been moved here while it is off. created is as in RecordDomain.
+func Arrived(ctx context.Context, h *virt.Host, name string, created bool) error {
+	return h.WithDomain(ctx, name, "record the definition of", func(d *libvirt.Domain) error {
+		_ = RecordDomain(h, d, created) // Without the record, an unused definition is left behind one day.
+		return errors.Join(discardSavedMemory(h, d), image.ForgetNewest(h, name))
+	})
 }
 
 // PreserveNVRAM keeps a copy of a domain's UEFI variables before a replica overwrites them.

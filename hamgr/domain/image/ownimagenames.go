@@ -244,9 +244,14 @@ var queryLock = func(f *os.File, lock *unix.Flock_t) error { return unix.FcntlFl
 // checkUnlocked returns ErrImageInUse if a QEMU or one of its tools has an image open. On a share, that includes those
 // of other hosts.
 func checkUnlocked(ctx context.Context, path string) error {
+	return checkLock(ctx, path, unix.Flock_t{Type: unix.F_WRLCK})
+}
+
+// checkLock returns ErrImageInUse if another program has a lock on an image that conflicts with the given one.
+func checkLock(ctx context.Context, path string, wanted unix.Flock_t) error {
 	locked, err := storageid.Call(ctx, path, func() (bool, error) {
 		return readImage(path, func(f *os.File) (bool, error) {
-			lock := unix.Flock_t{Type: unix.F_WRLCK}
+			lock := wanted
 			switch err := queryLock(f, &lock); {
 			case errors.Is(err, errors.ErrUnsupported): // The file system has no locks. ENOLCK is a failure of NFS.
 				return false, nil

@@ -107,6 +107,10 @@ func (r diskRecord) resolve(ctx context.Context, h *virt.Host) (err error) {
 	return err
 }
 
+// ForgetNewest deletes the record of a guest that has arrived without running. It describes an earlier stay, and only a
+// run would update it.
+func ForgetNewest(h *virt.Host, name string) error { return durable.Remove(recordPath(h, name)) }
+
 // PruneRecords deletes the records of all guests except the named ones.
 func PruneRecords(h *virt.Host, keepNames []string) {
 	keep := map[string]bool{}

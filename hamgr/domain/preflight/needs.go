@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -14,17 +15,9 @@ import (
 // guest's host; see hostSetup.
 type Needs = apiv1.Needs
 
-// NeedsOf returns the needs of a guest that runs on this host. Unless copyShared is set, its disks on shared storage
+// NeedsOf returns the needs of a guest on this host. Unless copyShared is set, its disks on shared storage
 // are described as they will be with overlays. It fails while another block job, such as a backup, is running.
 func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n Needs, err error) {
-	jobs, err := foreignBlockJobs(ctx, h, i)
-	if err != nil {
-		return n, err
-	}
-	if len(jobs) > 0 {
-		return n, jobs.Err()
-	}
-
 	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion, AwaitsTrial: true}
 	n.Disks, err = replicatedDisks(ctx, h, i, copyShared)
 	if err != nil {
@@ -41,7 +34,7 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 	}
 
 	n.Around, err = hostSetup(ctx, h, i.Domain)
-	if err != nil {
+	if err != nil || i.IsOff() { // A guest that is off boots on any CPU that its definition allows.
 		return n, err
 	}
 	on, err := Platform(ctx, h, i)
@@ -51,6 +44,21 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 
 // replicatedDisks returns the guest's writable disks as a backup host will receive them.
 func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) ([]image.Disk, error) {
+	if i.IsOff() {
+		disks, err := image.DisksOff(ctx, h, i)
+		if err := cmp.Or(err, image.CheckOverlaid(disks, copyShared)); err != nil {
+			return nil, err
+		}
+		return withSharedImages(ctx, disks, copyShared)
+	}
+
+	jobs, err := foreignBlockJobs(ctx, h, i)
+	if err != nil {
+		return nil, err
+	}
+	if len(jobs) > 0 {
+		return nil, jobs.Err()
+	}
 	disks, err := image.Disks(ctx, h, i)
 	if err != nil {
 		return nil, err

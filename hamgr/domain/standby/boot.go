@@ -54,6 +54,22 @@ func Boot(ctx context.Context, h *virt.Host, spec Spec) ([]virt.NIC, error) {
 	return append([]virt.NIC{}, info.NICs...), nil // not nil even without interfaces, because nil means unknown
 }
 
+// Define is Boot for a guest that is to stay off. Errors: virt.ErrBusy.
+func Define(ctx context.Context, h *virt.Host, spec Spec) error {
+	d, err := guestxml.Parse(spec.XML)
+	if err != nil {
+		return err
+	}
+	if here, err := h.Inspect(ctx, d.Name); err == nil && !here.IsOff() { // defineForBoot reports an error.
+		return fmt.Errorf("%w: %s is running here", virt.ErrBusy, d.Name)
+	}
+	_, isNew, err := defineForBoot(ctx, h, spec)
+	if err != nil {
+		return err
+	}
+	return definition.Arrived(ctx, h, d.Name, isNew)
+}
+
 // defineForBoot prepares the replica's disks and defines the guest. isNew means that libvirt did not know it before.
 func defineForBoot(ctx context.Context, h *virt.Host, spec Spec) (d *libvirtxml.Domain, isNew bool, err error) {
 	d, text, err := render(bootTree(ctx, h, spec))

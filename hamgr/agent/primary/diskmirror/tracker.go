@@ -19,7 +19,7 @@
 //	the guest's writes  target.go, queue*.go, backpressure.go, credit.go, tpm.go
 //	initial sync        sync.go, resync.go, compare.go, foreignjob.go, reader.go, budget.go
 //	dirty bitmaps       tracker.go, bitmaps.go, trackwrites.go, oldbitmaps.go
-//	shutdowns           exit.go, tail.go, lastwrites.go
+//	shutdowns           exit.go, tail.go, lastwrites.go, offcopy.go
 //	planned moves       handover*.go, ownimage.go
 //	verification        verif*.go
 package diskmirror

@@ -20,7 +20,7 @@ const changedMark = "changed"
 // shutdown has an effect.
 func TrackWrites(ctx context.Context, n *node.Node, p core.Protection) {
 	note, ok := takeImagesNote(n, p.UUID)
-	if !ok || !note.Certain || slices.ContainsFunc(note.Images, func(i imageStat) bool { return i.Inode == 0 }) {
+	if !ok || !note.tracksAll() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)

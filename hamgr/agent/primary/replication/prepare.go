@@ -52,10 +52,8 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	if err := recheckDefinition(l); err != nil {
 		return nil, err
 	}
-	for _, v := range volumes { // The backup host must not give up an older copy for these.
-		if err := g.Node.Storage.Failed(v.Image.Path); err != nil {
-			return nil, fmt.Errorf("disk %s: %w", v.Target, err)
-		}
+	if err := checkStorage(l, volumes); err != nil {
+		return nil, err
 	}
 
 	if err := s.watchDisks(diskfault.Drives(l.info, volumes)); err != nil {
@@ -67,7 +65,7 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 
 	g.Node.RecordOwn(l.ctx, l.info, volumes)
 	pools.Name(l.ctx, g.Node.Libvirt, volumes, o.Origins)
-	s.reportSize(volumes)
+	l.reportSize(g.Cluster, volumes)
 	if o.Mode == core.ModeRestart { // Without checkpoints, UEFI variables and TPM state are replicated as disks.
 		firmware, err := image.FirmwareDisks(l.ctx, g.Node.Libvirt, l.info)
 		if err != nil {
@@ -80,6 +78,21 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	}
 	g.QEMU.Recover(l.ctx, false)
 	return volumes, errors.Join(g.Node.Notes.Primary(o), g.Node.Changes.Copied(o))
+}
+
+// checkStorage returns an error if a volume has failed. The backup host must not give up an older copy for it.
+func checkStorage(l *link, volumes []image.Disk) error {
+	for _, v := range volumes {
+		if err := l.node.Storage.Failed(v.Image.Path); err != nil {
+			return fmt.Errorf("disk %s: %w", v.Target, err)
+		}
+	}
+	return nil
+}
+
+// hasSuspect returns wire.Hello.Suspect.
+func hasSuspect(n *node.Node, volumes []image.Disk) bool {
+	return slices.ContainsFunc(volumes, func(v image.Disk) bool { return n.Storage.Suspects(v.Image.Path) })
 }
 
 // inspectGuest reads and checks the guest's definition, once its disks have no block job.
@@ -141,7 +154,7 @@ func refuseOutdated(o core.Protection, disks apiv1.GuestDisks, err error) error 
 	if err != nil && !errors.Is(err, image.ErrNotRecorded) { // A full disk_dir must not prevent a replica.
 		return fmt.Errorf("check whether %s has its newest disks: %w", o.Domain, err)
 	}
-	if disks.RunsOlder() { // A replica of these disks would replace the newest copy.
+	if disks.RunsOlder() || o.Phase == core.Off && disks.Problem() != "" { // Their replica would replace the newest copy.
 		return fmt.Errorf("%s would use outdated disks: %s; %s", o.Domain, disks.Problem(), disks.Advice())
 	}
 	return nil

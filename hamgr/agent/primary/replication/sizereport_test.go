@@ -63,7 +63,7 @@ func TestNewEncryptedDiskEndsOnlyOneSession(t *testing.T) {
 				f.guest.Node.Cluster = olderCluster{cluster}
 			}
 			f.link.policy.Order, f.link.info.Domain = cluster.Guest("g1").Order, domain
-			f.reportSize(volumes)
+			f.link.reportSize(f.guest.Cluster, volumes)
 			if cause := context.Cause(f.link.ctx); (cause != nil) != want {
 				t.Errorf("%s: got %v in session %d, want an end: %t", name, cause, i+1, want)
 			}
@@ -84,7 +84,7 @@ func TestGuestWithoutDisksReportsOnlyANewSize(t *testing.T) {
 		f, before := newFixture(t, core.Buffer), cluster.State().Index
 		f.guest.Cluster, f.guest.Node.Cluster = applyingManagers{fakeManagers{f.cluster}, cluster}, cluster
 		f.link.policy.Order, f.link.info.Domain, f.link.info.MemoryBytes = cluster.Guest("g1").Order, domain, memory
-		f.reportSize(nil)
+		f.link.reportSize(f.guest.Cluster, nil)
 		if got := cluster.State().Index - before; got != reports {
 			t.Errorf("got %d reports of %d bytes, want %d", got, memory, reports)
 		}

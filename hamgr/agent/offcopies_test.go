@@ -1,0 +1,80 @@
+package agent
+
+import (
+	"context"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func TestEachAttemptOfATransferStartsOnce(t *testing.T) {
+	a, cluster := newAgent(t), clustertest.New(t, "h1", "h2")
+	for name, hosts := range map[string][2]string{"mine": {"h1", "h2"}, "other": {"h2", "h1"}} {
+		cluster.Protect(core.Order{Domain: name, UUID: name, Disks: true}, hosts[0], hosts[1])
+		cluster.Do(name, core.Command{Kind: core.ShutDown})
+	}
+	started, end := make(chan core.Protection, 8), make(chan struct{})
+	a.off.send = func(_ context.Context, _ *node.Node, p core.Protection, progress func(done, total uint64)) {
+		progress(2, 3)
+		started <- p
+		<-end
+	}
+	wantNone := func(when string) {
+		t.Helper()
+		a.startOffCopies(t.Context(), cluster.State())
+		a.work.Wait()
+		stats := map[string]apiv1.Stats{}
+		if a.off.addProgress(stats); len(started) > 0 || len(stats) > 0 {
+			t.Fatalf("got %d attempts and %v %s, want none", len(started), stats, when)
+		}
+	}
+	cluster.Do("other", core.Command{Kind: core.CopyOff, Backup: "h1"})
+	wantNone("without a transfer from this host")
+
+	for range 2 {
+		cluster.Do("mine", core.Command{Kind: core.CopyOff, Backup: "h2"})
+		a.startOffCopies(t.Context(), cluster.State())
+		if p := check.Receive(t, started, "an attempt"); p.Generation != cluster.Guest("mine").Generation {
+			t.Errorf("got an attempt in generation %d, want the current one", p.Generation)
+		}
+		stats := map[string]apiv1.Stats{}
+		if a.off.addProgress(stats); stats["mine"].Seed.Percent != 66 {
+			t.Errorf("got the progress %+v, want 66%%", stats["mine"].Seed)
+		}
+
+		cluster.Do("mine", core.Command{Kind: core.CopyOff, Backup: "h2"})
+		a.startOffCopies(t.Context(), cluster.State()) // The previous attempt is still running.
+		check.Send(t, end, struct{}{}, "the end of the attempt")
+		check.Until(t, "the attempt ends", func() bool {
+			_, running := a.off.progress.Load("mine")
+			return !running
+		})
+		if len(started) > 0 {
+			t.Fatal("got two attempts at once")
+		}
+		a.startOffCopies(t.Context(), cluster.State())
+		check.Receive(t, started, "the next attempt")
+		check.Send(t, end, struct{}{}, "its end")
+		a.work.Wait()
+		wantNone("after the attempt")
+	}
+}
+
+func TestNeedsOfAGuestThatIsOff(t *testing.T) {
+	b, cluster := newBench(t), clustertest.New(t, "h1", "h2")
+	b.a.node.Cluster = cluster
+	close(b.a.ready)
+	b.define("")
+	if _, err := b.a.Needs(t.Context(), "web1", false); err == nil {
+		t.Error("got no error for a guest that is off and not protected")
+	}
+	cluster.Protect(core.Order{Domain: "web1", UUID: oldUUID}, "h1", "h2")
+	cluster.Do("web1", core.Command{Kind: core.ShutDown})
+	if got, err := b.a.Needs(t.Context(), "web1", false); err != nil || got.UUID != oldUUID {
+		t.Errorf("got %+v and %v, want the needs of web1", got, err)
+	}
+}
