@@ -9,6 +9,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -64,6 +65,11 @@ func (a *Agent) Domain(ctx context.Context, name string, index uint64) (d apiv1.
 	if snapshots := a.node.Libvirt.CountSnapshots(ctx, name); snapshots > 0 {
 		g := apiv1.HostGuest{Domain: name, Node: a.node.Name, Snapshots: snapshots}
 		f.Warnings = append(f.Warnings, finding.Warn(finding.Snapshots, "%s", g.SnapshotWarning()))
+	}
+
+	var unreadable error
+	if d.Restored, unreadable = definition.RestoredOptions(a.node.Libvirt.Images.Own, i.UUID); unreadable != nil {
+		f.Warnings = append(f.Warnings, finding.Warn(finding.CheckFailed, "cannot use the options from its backup: %v", unreadable))
 	}
 
 	a.describeRisks(ctx, i, &d)

@@ -55,8 +55,12 @@ func (s *Server) protect(r *http.Request, q apiv1.ProtectRequest) (any, error) {
 		return nil, err
 	}
 	agreed := s.Cluster.State()
-	warnings := slices.Concat(texts(s.futureLimits(agreed, q.Domain)), texts(shortages), a.warnings().Texts())
-	return apiv1.Protected{Protection: agreed.Protections[q.Domain], Warning: strings.Join(warnings, "; "), Differences: a.differences(ctx)}, nil
+	warnings := slices.Concat(texts(s.futureLimits(agreed, q.Domain)), texts(shortages), a.warnings().Texts(),
+		a.ofRestore.Texts())
+	return apiv1.Protected{
+		Protection: agreed.Protections[q.Domain], Warning: strings.Join(warnings, "; "), Differences: a.differences(ctx),
+		Restored: a.info.Restored != nil && len(q.Explicit) < len(apiv1.AllOptions()),
+	}, nil
 }
 
 func texts[T fmt.Stringer](values []T) (list []string) {

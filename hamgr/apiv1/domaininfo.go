@@ -46,6 +46,8 @@ type DomainInfo struct {
 
 	SlowDevices []core.SlowDevice `json:"slow_devices"`
 
+	Restored *ProtectRequest `json:"restored,omitempty"` // the options from its backup, until it is protected again
+
 	Cards []core.NetworkCard `json:"cards,omitempty"`
 
 	Function bool `json:"function,omitempty"` // this is a network function's program, not a guest

@@ -9,6 +9,7 @@ type HostGuest struct {
 	Running     bool   `json:"running"` // also true while it is paused
 	Protected   bool   `json:"protected"`
 	Snapshots   int    `json:"snapshots,omitempty"` // the number of its libvirt snapshots on this host
+	Autostart   *bool  `json:"autostart,omitempty"` // libvirt's setting, if it is known
 }
 
 // SnapshotWarning says what a move or a failover does to the guest's libvirt snapshots. It is empty if there are none.

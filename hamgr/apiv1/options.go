@@ -128,6 +128,17 @@ func SelectOptions(selected func(Option) bool) []Option {
 	return slices.DeleteFunc(slices.Clone(options), func(o Option) bool { return !selected(o) })
 }
 
+// AllOptions returns every option.
+func AllOptions() []Option { return slices.Clone(options) }
+
+// OptionKeys returns the keys of the given options.
+func OptionKeys(given []Option) (keys []string) {
+	for _, o := range given {
+		keys = append(keys, o.Key)
+	}
+	return keys
+}
+
 // Flag returns the option's flag in hamgr protect, without the leading dashes.
 func (o Option) Flag() string { return strings.ReplaceAll(o.Key, "_", "-") }
 

@@ -43,6 +43,9 @@ type ProtectRequest struct {
 	Accept []string `json:"accept,omitempty"`
 
 	LoseNewer bool `json:"lose_newer_writes,omitempty"` // accept a guest that runs from outdated disks
+
+	// Explicit lists options that a restored guest must not take from its backup, by their keys in hamgr apply.
+	Explicit []string `json:"explicit,omitempty"`
 }
 
 // The defaults of a ProtectRequest.
@@ -67,6 +70,8 @@ type Protected struct {
 	Warning string `json:"warning,omitempty"` // why the protection may be less effective, and the remedy
 
 	Differences []Difference `json:"differences,omitempty"` // how the protection changes the guest's behaviour
+
+	Restored bool `json:"restored,omitempty"` // omitted options came from the guest's backup
 }
 
 // ProbeRequest configures a health probe of the guest's service. Fields that are zero get their defaults.

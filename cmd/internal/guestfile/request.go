@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // CheckRequest returns the request that asks whether the step can be carried out.
@@ -18,11 +19,21 @@ func (s Step) CheckRequest() apiv1.PlanStep {
 	return q
 }
 
-// ProtectRequest returns the request for a Protect step.
+// ProtectRequest returns the request for a Protect step. The file decides every option, even for a restored guest.
 func (s Step) ProtectRequest() apiv1.ProtectRequest {
-	o := s.want
+	q := s.want.request(s.Guest)
+	q.Explicit = apiv1.OptionKeys(apiv1.AllOptions())
+	return q
+}
+
+// RequestOf returns the request that would protect a guest with its current options.
+func RequestOf(p core.Protection) apiv1.ProtectRequest {
+	return optionsOf(p).withoutDefaults(p.Epoch).request(p.Domain)
+}
+
+func (o Options) request(guest string) apiv1.ProtectRequest {
 	q := apiv1.ProtectRequest{
-		Domain: s.Guest, Backup: o.Backup, Prefer: o.Prefer, AntiAffinity: o.AntiAffinity,
+		Domain: guest, Backup: o.Backup, Prefer: o.Prefer, AntiAffinity: o.AntiAffinity,
 		Mode: o.Mode, EpochMS: int(o.Epoch.Milliseconds()), MaxPause: o.MaxPause, Input: o.Input, OnLoss: o.OnLoss,
 		CopyShared: o.CopyShared, After: o.After, AfterTimeoutMS: int(o.AfterTimeout.Milliseconds()),
 		Unbuffered: o.Unbuffered, Overlay: o.Overlay, Accept: o.Accept,

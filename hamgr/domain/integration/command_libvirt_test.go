@@ -119,8 +119,8 @@ func TestLibvirtGuests(t *testing.T) {
 		b.must(err)
 		return slices.DeleteFunc(all, func(g apiv1.HostGuest) bool { return g.Domain != name })
 	}
-	if got := find("runs"); len(got) != 1 ||
-		got[0] != (apiv1.HostGuest{Domain: "runs", UUID: g.UUID, MemoryBytes: g.MemoryBytes, Running: true}) {
+	if got := find("runs"); len(got) != 1 || got[0].Autostart == nil || *got[0].Autostart ||
+		got[0].UUID != g.UUID || got[0].MemoryBytes != g.MemoryBytes || !got[0].Running {
 		t.Errorf("%+v, want %+v", got, g)
 	}
 	if got := find("off"); len(got) != 1 || got[0].Running || got[0].MemoryBytes == 0 {

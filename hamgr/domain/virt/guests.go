@@ -43,6 +43,9 @@ func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 		}
 		g = apiv1.HostGuest{Domain: name, UUID: uuid, MemoryBytes: info.MaxMem << 10, Running: !state.stopped()}
 		g.Snapshots, _ = d.SnapshotNum(0) // The number is only used for a warning.
+		if autostart, err := d.GetAutostart(); err == nil {
+			g.Autostart = &autostart
+		}
 		return g, true
 	})
 }

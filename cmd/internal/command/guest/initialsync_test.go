@@ -20,19 +20,21 @@ func TestProtect(t *testing.T) {
 		apiv1.Failure(apiv1.CodeUnreachable, "", "a moment"), commandtest.Protection(core.Protected, 1, nil)}
 	n.Want(t, 0, "web1 is protected: h1 -> h2\n", "web1: copying memory from h1 to h2\nweb1: copying memory from h1 to h2, 60%\n",
 		"protect", "web1", "--backup", "h2", "--epoch", "10ms")
-	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"mode":"buffer","on_loss":"stop"}`; n.Asked[0] != want {
+	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"explicit":["backup","epoch"]}`; n.Asked[0] != want {
 		t.Errorf("got the request %s, want %s", n.Asked[0], want)
 	}
 
 	n.Want(t, 0, `"phase": "protected"`, "", "protect", "web1", "-o", "json")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--input", "off")
-	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","input":false,"on_loss":"stop"}` {
+	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","input":false,"explicit":["input"]}` {
 		t.Errorf("got the request %s, want one that disables input copies", got)
 	}
 
 	plain := n.Answers["POST /v1/protections"]
 	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: commandtest.Protection(core.Syncing, 1, nil).Protections[0].Protection, Warning: "its locks are lost"}}
 	n.Want(t, 0, "web1 is syncing", "warning: its locks are lost\n", "protect", "web1", "--wait=false")
+	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: syncing.Protections[0].Protection, Restored: true}}
+	n.Want(t, 0, "web1 is syncing", "web1 keeps the options from its backup", "protect", "web1", "--wait=false")
 	n.Answers["POST /v1/protections"] = plain
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--probe", "tcp://web1:80", "--probe-timeout", "3s")
 	if got := n.Asked[len(n.Asked)-1]; !strings.Contains(got, `"probe":{"url":"tcp://web1:80","interval_ms":2000,"timeout_ms":3000,"failures":3}`) {
@@ -41,7 +43,7 @@ func TestProtect(t *testing.T) {
 
 	n.Want(t, 2, "", "invalid --input perhaps: must be on or off", "protect", "web1", "--input", "perhaps")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false")
-	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","on_loss":"stop"}` {
+	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1"}` {
 		t.Errorf("got the request %s, want only the default options", got)
 	}
 }

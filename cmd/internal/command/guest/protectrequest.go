@@ -26,6 +26,9 @@ func (a *app) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 	if err != nil {
 		return err
 	}
+	if response.Restored {
+		fmt.Fprintf(a.ErrOut, "%s keeps the options from its backup, apart from those that you have set.\n", q.Domain)
+	}
 	showDifferences(a.ErrOut, q.Domain, response.Differences)
 	if response.Warning != "" { // printed last, where the user will see it
 		defer fmt.Fprintln(a.ErrOut, "warning:", response.Warning)

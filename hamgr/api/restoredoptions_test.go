@@ -1,0 +1,81 @@
+package api
+
+import (
+	"context"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// restoredWorld has the protected guests db1 and db2, and web1 on h1, whose backup has the given options.
+func restoredWorld(t *testing.T, saved apiv1.ProtectRequest) *world {
+	w := newWorld(t, "h1", "h1", "h2", "h3")
+	for _, name := range []string{"db1", "db2"} {
+		w.nodes["h1"].agent.domains[name] = running(name)
+		_, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: name}, false)
+		check.Must(t, err)
+	}
+	info := running("web1")
+	info.Restored = &saved
+	w.nodes["h1"].agent.domains["web1"] = info
+	return w
+}
+
+func TestRestoredOptionsFillWhatIsOmitted(t *testing.T) {
+	saved := apiv1.ProtectRequest{
+		Domain: "web1", Backup: "h3", EpochMS: 40, MaxPause: 20, Mode: core.Checkpoint, Input: new(false),
+		OnLoss: core.OnLossRestart, Probe: &apiv1.ProbeRequest{URL: "tcp://10.0.0.5:80"}, Overlay: true, AntiAffinity: "web",
+		After: []string{"db1"}, AfterTimeoutMS: 7000, Prefer: "h2", Unbuffered: []string{"bfd"}, Accept: []string{"clock"},
+	}
+	for field, value := range reflect.ValueOf(saved).Fields() {
+		if value.IsZero() && !slices.Contains([]string{"CopyShared", "LoseNewer", "Explicit"}, field.Name) {
+			t.Errorf("the test does not cover %s", field.Name)
+		}
+	}
+	others := apiv1.ProtectRequest{
+		Domain: "web1", Backup: "h2", MaxPause: 30, Mode: core.Buffer, Input: new(true), OnLoss: core.OnLossStop,
+		Probe: &apiv1.ProbeRequest{URL: "tcp://10.0.0.6:80"}, CopyShared: true, AntiAffinity: "app", After: []string{"db2"},
+		AfterTimeoutMS: 8000, Prefer: "h3", Unbuffered: []string{"vrrp"}, Accept: []string{"local-network"},
+	}
+	defaults := apiv1.ProtectRequest{Domain: "web1", Explicit: apiv1.OptionKeys(apiv1.AllOptions())}
+
+	w := restoredWorld(t, saved)
+	for _, c := range [][2]apiv1.ProtectRequest{{{Domain: "web1"}, saved}, {others, others}, {defaults, defaults}} {
+		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c[0], info: apiv1.DomainInfo{Restored: &saved}}
+		check.Must(t, a.useRestoredOptions())
+		if !reflect.DeepEqual(a.q, c[1]) || len(a.ofRestore) > 0 {
+			t.Errorf("got %+v and the warnings %q, want %+v", a.q, a.ofRestore, c[1])
+		}
+	}
+}
+
+func TestRestoredGuestIsProtectedWhileItBoots(t *testing.T) {
+	probe := &apiv1.ProbeRequest{URL: "tcp://10.0.0.5:80"}
+	w := restoredWorld(t, apiv1.ProtectRequest{
+		Backup: "h1", Prefer: "gone", After: []string{"retired", "db1"}, Mode: core.Checkpoint, Probe: probe,
+	})
+	w.nodes["h1"].server.Host.Probe = func(context.Context, core.Probe) error {
+		return apiv1.Failure(apiv1.CodeRefused, "", "connection refused")
+	}
+	_, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1", Probe: probe}, false)
+	if !isCode(err, apiv1.CodeRefused) {
+		t.Fatalf("got %v, want a refusal of the probe that the user has typed", err)
+	}
+
+	p, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
+	check.Must(t, err)
+	if !p.Restored || p.Primary != "h1" || p.Mode != core.Checkpoint || p.Probe.URL != probe.URL ||
+		p.Pinned != "" || p.Prefer != "" || !slices.Equal(p.After, []string{"db1"}) {
+		t.Errorf("got %+v, want the mode, the probe and db1 from the backup", p)
+	}
+	for _, want := range []string{"--backup h1 from", "--prefer gone from", "--after retired from"} {
+		if !strings.Contains(p.Warning, want) {
+			t.Errorf("got the warning %q, want %q", p.Warning, want)
+		}
+	}
+}

@@ -1,0 +1,25 @@
+package definition
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+)
+
+func TestRestoredOptionsLastUntilTheGuestIsProtected(t *testing.T) {
+	b := newRestoreBed(t)
+	b.host.Images.Own = b.dir
+	must(t, SetRestoredOptions(b.dir, b.from.UUID, &apiv1.ProtectRequest{Prefer: "h2"}))
+	if q, err := RestoredOptions(b.dir, b.from.UUID); err != nil || q == nil || q.Prefer != "h2" {
+		t.Errorf("got %+v (%v), want the stored options", q, err)
+	}
+	must(t, Record(t.Context(), b.host, b.from.Name))
+	if q, err := RestoredOptions(b.dir, b.from.UUID); err != nil || q != nil {
+		t.Errorf("got %+v (%v), want no options", q, err)
+	}
+	if _, err := os.Stat(filepath.Join(b.dir, "restored")); err == nil {
+		t.Error("the empty directory is left behind")
+	}
+}
