@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
 const (
@@ -44,6 +46,8 @@ type Backup struct {
 	Autostart *bool    `json:"autostart,omitempty"` // libvirt's autostart setting
 	Missing   []string `json:"missing,omitempty"`   // what the guest uses but the backup does not contain
 	Files     []File   `json:"files,omitempty"`
+	// Protection has the guest's options. It is nil in backups from releases up to 9ab97db3.
+	Protection *apiv1.ProtectRequest `json:"protection,omitempty"`
 	// Sums lists the .sums files of large disks, whose holes would take long to hash. Releases up to 87524ade ignore
 	// the field, and still compare those files with the images.
 	Sums []File `json:"sums,omitempty"`

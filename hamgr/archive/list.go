@@ -9,10 +9,10 @@ import (
 	"slices"
 )
 
-// Listing contains the backups of one guest in a directory.
+// Listing contains the backups in a directory.
 type Listing struct {
-	Backups    []Backup     // oldest first
-	Unreadable []Unreadable // directories that may be backups of the guest
+	Backups    []Backup     // by guest, and oldest first
+	Unreadable []Unreadable // directories that may be backups of the guests
 }
 
 // Unreadable is a directory whose manifest is missing or cannot be read.
@@ -21,8 +21,23 @@ type Unreadable struct {
 	Err error
 }
 
-// List finds the backups of a guest in dir. It skips symbolic links, such as one named "latest".
-func List(dir, domain string) (Listing, error) {
+// Guest returns the name of the guest as far as the directory's name tells it, or "".
+func (u Unreadable) Guest() string {
+	if parts := backupName.FindStringSubmatch(filepath.Base(u.Dir)); parts != nil {
+		return parts[1]
+	}
+	return ""
+}
+
+// Has reports whether the listing contains a backup that is, or may be, one of the guest.
+func (l Listing) Has(domain string) bool {
+	return slices.ContainsFunc(l.Backups, func(b Backup) bool { return b.Domain == domain }) ||
+		slices.ContainsFunc(l.Unreadable, func(u Unreadable) bool { return mayBeBackupOf(u.Dir, domain) })
+}
+
+// List finds the backups of the given guests in dir, or of all guests if none is given. It skips symbolic links, such as
+// one named "latest".
+func List(dir string, domains ...string) (Listing, error) {
 	var l Listing
 	entries, err := readDir(dir)
 	if err != nil {
@@ -36,27 +51,27 @@ func List(dir, domain string) (Listing, error) {
 		path := filepath.Join(dir, e.Name())
 		b, err := Open(path)
 		switch {
-		case err == nil && b.Domain == domain:
+		case err == nil && (len(domains) == 0 || slices.Contains(domains, b.Domain)):
 			l.Backups = append(l.Backups, b)
-		case err != nil && mayBeBackupOf(path, domain):
+		case err != nil && mayBeBackupOf(path, domains...):
 			l.Unreadable = append(l.Unreadable, Unreadable{path, err})
 		}
 	}
 
 	slices.SortFunc(l.Backups, func(a, b Backup) int {
-		return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.Dir, b.Dir))
+		return cmp.Or(cmp.Compare(a.Domain, b.Domain), a.Time.Compare(b.Time), cmp.Compare(a.Dir, b.Dir))
 	})
 	return l, nil
 }
 
 // mayBeBackupOf decides by the directory's name. A directory with an unusual name may be a renamed backup if it
 // contains a manifest or a definition, or cannot be searched. One that no longer exists was pruned a moment ago.
-func mayBeBackupOf(dir, domain string) bool {
+func mayBeBackupOf(dir string, domains ...string) bool {
 	if !mayExist(dir) || filepath.Base(dir) == "lost+found" { // Only the file server's root may search the latter.
 		return false
 	}
 	if parts := backupName.FindStringSubmatch(filepath.Base(dir)); parts != nil {
-		return safeName(parts[1]) == safeName(domain)
+		return len(domains) == 0 || slices.ContainsFunc(domains, func(d string) bool { return safeName(d) == safeName(parts[1]) })
 	}
 	return mayExist(filepath.Join(dir, manifestFile)) || mayExist(filepath.Join(dir, originalFile))
 }

@@ -3,8 +3,11 @@ package archive
 import (
 	"os"
 	"path/filepath"
+	"reflect"
+	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -20,5 +23,36 @@ func TestUnsearchableDirectoryMayBeABackup(t *testing.T) {
 	}
 	if mayBeBackupOf(t.TempDir(), "web1") {
 		t.Error("an empty directory: got true, want false")
+	}
+}
+
+func TestListSeveralGuests(t *testing.T) {
+	dir, g := t.TempDir(), newGuest()
+	protection := &apiv1.ProtectRequest{Prefer: "h2"}
+	for _, g.name = range []string{"web", "db", "web", "mail"} {
+		o := options(nil)
+		o.Protection = protection
+		_, err := Write(t.Context(), dir, g.source(), o)
+		check.Must(t, err)
+	}
+	check.Must(t, os.Mkdir(filepath.Join(dir, "dns-20200101T120000Z"), 0o700))
+	for want, guests := range map[string][]string{"db mail web web dns": nil, "db web web": {"web", "db"}, "db dns": {"dns", "db"}} {
+		l, err := List(dir, guests...)
+		check.Must(t, err)
+		var got []string
+		for _, b := range l.Backups {
+			got = append(got, b.Domain)
+		}
+		for _, u := range l.Unreadable {
+			got = append(got, u.Guest())
+		}
+		if strings.Join(got, " ") != want || !reflect.DeepEqual(l.Backups[0].Protection, protection) {
+			t.Errorf("%q: got %q and the options %+v, want %q and %+v", guests, got, l.Backups[0].Protection, want, protection)
+		}
+		for _, name := range []string{"web", "mail", "dns"} {
+			if l.Has(name) != strings.Contains(want, name) {
+				t.Errorf("%q: got Has(%s) = %v", guests, name, l.Has(name))
+			}
+		}
 	}
 }

@@ -147,9 +147,12 @@ func TestInterruptedPruneBreaksNoChain(t *testing.T) {
 // A check of the newest backup finds damage in the full backup of its chain. The chain before it is intact.
 func TestSafetyPruneKeepsARestorableBackup(t *testing.T) {
 	for name, find := range map[string]func(*Chain) error{
-		"restore": func(c *Chain) error { _, err := c.ExtractFor(t.Context(), asuser.Self, t.TempDir(), nil); return err },
-		"scrub":   func(c *Chain) error { return c.Scrub(t.Context(), true, nil) },
-		"verify":  func(c *Chain) error { return new(Verifier).Verify(t.Context(), c.Backup) },
+		"restore": func(c *Chain) error {
+			_, err := c.ExtractFor(t.Context(), "web 1", asuser.Self, t.TempDir(), nil)
+			return err
+		},
+		"scrub":  func(c *Chain) error { return c.Scrub(t.Context(), true, nil) },
+		"verify": func(c *Chain) error { return new(Verifier).Verify(t.Context(), c.Backup) },
 	} {
 		dir, g := t.TempDir(), newGuest()
 		all := g.chains(t, dir, 6, 3)

@@ -17,17 +17,17 @@ func TestRestoreCanBeRepeated(t *testing.T) {
 	c := chainOf(t, g.night(t, t.TempDir(), 4))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := c.ExtractFor(ctx, asuser.Self, to, nil); !errors.Is(err, context.Canceled) {
+	if _, err := c.ExtractFor(ctx, "web 1", asuser.Self, to, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want an interruption", err)
 	}
 
 	wantEntries(t, to, 0)
 	killed := filepath.Join(to, c.Name()+partialInfix+"vda.qcow2")
 	check.Must(t, os.WriteFile(killed, []byte("left by a killed restore"), 0o600))
-	first, err := c.ExtractFor(t.Context(), asuser.Self, to, nil)
+	first, err := c.ExtractFor(t.Context(), "web 1", asuser.Self, to, nil)
 	check.Must(t, err)
 	check.Must(t, os.WriteFile(first["vda"], []byte("the guest's only disk"), 0o600))
-	second, err := c.ExtractFor(t.Context(), asuser.Self, to, nil)
+	second, err := c.ExtractFor(t.Context(), "web 1", asuser.Self, to, nil)
 	check.Must(t, err)
 	if got, _ := os.ReadFile(first["vda"]); string(got) != "the guest's only disk" {
 		t.Errorf("got %.30q in the first image, want it unchanged", got)
@@ -40,7 +40,7 @@ func TestRestoreCanBeRepeated(t *testing.T) {
 
 func TestRestoreCreatesItsDirectory(t *testing.T) {
 	to := filepath.Join(t.TempDir(), "pool", "restored")
-	_, err := chainOf(t, newGuest().night(t, t.TempDir(), 4)).ExtractFor(t.Context(), asuser.Self, to, nil)
+	_, err := chainOf(t, newGuest().night(t, t.TempDir(), 4)).ExtractFor(t.Context(), "web 1", asuser.Self, to, nil)
 	check.Must(t, err)
 	wantEntries(t, to, 1)
 }

@@ -4,16 +4,18 @@ import (
 	"context"
 	"path/filepath"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/safepath"
 )
 
 // Options control how a backup is written.
 type Options struct {
-	Since    *Chain   // the parent; nil for a full backup
-	Missing  []string // see Backup.Missing
-	Define   Definer
-	Progress Progress
+	Since      *Chain   // the parent; nil for a full backup
+	Missing    []string // see Backup.Missing
+	Protection *apiv1.ProtectRequest
+	Define     Definer
+	Progress   Progress
 }
 
 // Definer returns a definition that uses the given files, as definition.WithImages does.
@@ -45,7 +47,7 @@ type partial struct {
 func write(ctx context.Context, dir string, from Source, o Options, fill func(*partial) error) (Backup, error) {
 	p := &partial{from: from, parent: o.Since, define: o.Define, Backup: Backup{
 		Format: format, Domain: from.Domain, UUID: from.UUID, Time: from.Time, Consistency: from.Consistency,
-		Autostart: from.Autostart, Missing: o.Missing,
+		Autostart: from.Autostart, Missing: o.Missing, Protection: o.Protection,
 	}}
 	for _, d := range from.Disks {
 		p.Disks = append(p.Disks, Disk{Target: d.Target, Size: d.Size})

@@ -14,7 +14,7 @@
 //	loading the state  stream.go, ramfiles.go, files.go
 //	live changes       follow.go, changes.go, hostsettings.go
 //	taking over        settle.go, boot.go, move.go
-//	test copies        *trial.go, rehearsal*.go, isolate.go
+//	test copies        *trial.go, rehearsal*.go, restorecopy.go, isolate.go
 //	leftovers          stale.go
 //
 // # Goroutines

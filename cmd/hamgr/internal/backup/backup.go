@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,7 @@ import (
 type backupJob struct {
 	*app
 	guest, dir string
+	guests     []string // of list and verify; empty with --all
 	program    []string // reads the disks over NBD
 
 	// The flags for creating a backup. socket is --nbd, and escaped is --systemd-instance.
@@ -36,31 +38,24 @@ type backupJob struct {
 	dryRun bool
 
 	// The flags for restoring.
-	disks                         string
+	disks, copyName               string
 	trustDefinition, skipFirmware bool
 	host                          *virt.Host // nil until a restore has connected to libvirt
 	rollback                      *rollback  // nil for a plain restore
 }
 
-const backupHelp = `Back up a protected guest from its replica. The backup shows the disks as of one checkpoint, for
-which the guest agent freezes the file systems. The guest stays protected. Run the command on the host that has the
-directory.
+const backupHelp = `Back up a protected guest from its replica, as of one checkpoint. The guest agent freezes the file systems
+for it. Run the command on the host that has the directory. A failed backup raises an alarm.
 
-Each backup is a subdirectory with qcow2 images, the guest's definition and checksums. With --since, only changed blocks
-are written, even after a failover. The new backup then depends on the earlier one, so delete old backups only with
-"hamgr backup prune" or the --keep flags. "hamgr backup verify" checks backups by reading all of their data.
+Each backup is a subdirectory with qcow2 images, the guest's definition, its options and checksums. One made with --since
+depends on the earlier one, so delete backups only with "hamgr backup prune" or the --keep flags.
 
-With --nbd, a program reads the disks from a Unix socket instead. Each disk is an export named after its target, such as
-vda, and the dirty bitmap "since" marks the changed blocks. If the program succeeds, the directory receives the
-definition and the checksums.
+With --nbd, a program reads the disks instead. Each export is named after its target, such as vda, and the dirty bitmap
+"since" marks the changed blocks. If the program succeeds, the directory receives the definition and the checksums.
 
-With --all, omit the guest: all protected guests that have disks are backed up, one after another.
-
-With --once-per, several hosts can run the same command, with the same directory path. One of them backs up each guest,
-preferably the host with its earlier backups or its replica. The others wait, and take over if it fails. Periods start at midnight. Without
---all, the host that made the period's backup can repeat it. "hamgr status GUEST" shows where the newest backup is.
-
-A failed backup raises an alarm, which the next successful backup clears.`
+With --once-per, several hosts can run the same command, with the same directory path. One backs up each guest, and
+another takes over if it fails. Periods start at midnight. Without --all, the host that made the period's backup can
+repeat it.`
 
 func (a *app) backup() *cobra.Command {
 	j := &backupJob{app: a}
@@ -80,8 +75,8 @@ func (a *app) backup() *cobra.Command {
 	}
 	j.addFlags(c)
 	c.AddCommand(
-		j.subcommand(listCommand(), j.runList),
-		j.subcommand(verifyCommand(), j.runVerify),
+		j.subcommand(listCommand(), j.runList, "all"),
+		j.subcommand(verifyCommand(), j.runVerify, "all"),
 		j.subcommand(pruneCommand(), j.runPrune, "keep-last", "keep-daily", "keep-weekly", "keep-monthly", "dry-run"),
 		j.subcommand(restoreCommand("hamgr backup restore"), j.runRestore, restoreFlags...),
 	)
@@ -101,6 +96,11 @@ func (j *backupJob) subcommand(
 	}
 	if c.Name() == "restore" {
 		j.addRestoreFlags(c)
+		j.addNameFlag(c)
+	}
+	takesSeveral := slices.Contains(visibleFlags, "all")
+	if takesSeveral {
+		c.Flags().Lookup("all").Usage = "include the backups of all guests"
 	}
 	c.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	for _, name := range visibleFlags {
@@ -118,14 +118,21 @@ func (j *backupJob) subcommand(
 				err = fmt.Errorf("--%s cannot be used with %s", f.Name, c.CommandPath())
 			}
 		})
+		if takesSeveral {
+			return errors.Join(err, j.checkGuestsAndDirectory(args))
+		}
 		return errors.Join(err, checkGuestAndDirectory(args))
 	}
 
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		if !isPlainBackup(args) {
-			j.guest, j.dir = args[0], args[1]
+			last := len(args) - 1
+			j.guests, j.dir = args[:last], args[last]
+			if !takesSeveral {
+				j.guest = args[0]
+			}
 			if c.Name() != "restore" { // restore prints its own warning.
-				j.warnIfOutdated(c.Context(), j.guest)
+				j.warnIfOutdated(c.Context(), j.guests...)
 			}
 			return run(c)
 		}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/spf13/cobra"
 )
@@ -31,8 +32,15 @@ func (j *backupJob) checkArguments(cmd *cobra.Command, args []string) error {
 	if !j.all {
 		return checkGuestAndDirectory(argsBeforeDash(cmd, args))
 	}
-	if len(args) != 1 || args[0] == "" {
+	return j.checkGuestsAndDirectory(args)
+}
+
+func (j *backupJob) checkGuestsAndDirectory(args []string) error {
+	switch empty := slices.Contains(args, ""); {
+	case j.all && (len(args) != 1 || empty):
 		return errors.New("with --all, the only argument is the backup directory")
+	case !j.all && (len(args) < 2 || empty):
+		return errors.New("expected one or more guests, and then the backup directory")
 	}
 	return nil
 }

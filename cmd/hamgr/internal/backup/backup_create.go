@@ -10,8 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/hamgr/hamgr/cmd/internal/guestfile"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/storage/nbd"
@@ -135,9 +138,10 @@ func (j *backupJob) write(ctx context.Context, source archive.Source, parent *ar
 	}
 
 	source.XML = xml
+	protection := j.protection(ctx)
 	bar := j.progress("reading its replica on %s", source.Node)
 	defer bar.End()
-	o := archive.Options{Since: parent, Missing: missing, Define: definition.WithImages, Progress: bar.Set}
+	o := archive.Options{Since: parent, Missing: missing, Protection: protection, Define: definition.WithImages, Progress: bar.Set}
 	if j.socket == "" {
 		return archive.Write(ctx, j.dir, source, o)
 	}
@@ -146,4 +150,14 @@ func (j *backupJob) write(ctx context.Context, source archive.Source, parent *ar
 		bar.End()
 		return j.serveNBD(ctx, disks)
 	})
+}
+
+// protection returns the guest's options, or nil. A backup without them is better than none.
+func (j *backupJob) protection(ctx context.Context) *apiv1.ProtectRequest {
+	p, err := client.Get[apiv1.Guest](ctx, j.Client(), command.ProtectionPath(j.guest)+"?brief")
+	if err != nil {
+		j.warn("the backup of %s will not contain its options of protection: %v", j.guest, err)
+		return nil
+	}
+	return new(guestfile.RequestOf(p.Protection))
 }

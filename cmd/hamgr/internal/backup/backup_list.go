@@ -10,10 +10,9 @@ import (
 
 func listCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "list <guest> <directory>",
-		Short: "List the backups of a guest",
-		Long: `List the backups of a guest, oldest first. The status column shows missing files, missing parents and
-damage that was found earlier. To read and check the data, use "hamgr backup verify".`,
+		Use:     "list <guest> ... <directory>",
+		Short:   "List the backups of guests",
+		Long:    `List backups, oldest first. The status shows missing files, missing parents and damage that was found earlier.`,
 		Example: "  hamgr backup list web1 /srv/backups",
 	}
 }

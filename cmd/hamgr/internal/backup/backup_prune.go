@@ -46,7 +46,7 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	if err := j.checkPolicy(); err != nil {
 		return err
 	}
-	if b, single, err := j.singleBackup(); single {
+	if b, single, err := j.singleBackup(j.guest); single {
 		if err != nil {
 			return err
 		}

@@ -159,7 +159,7 @@ func TestBackupAllNeedsTheCurrentGuests(t *testing.T) {
 func TestScheduledBackupUsage(t *testing.T) {
 	h := newBackupHost(t)
 	h.want(2, "backup --all web1 DIR", "the only argument")
-	h.want(2, "backup list DIR --all", "--all cannot be used")
+	h.want(2, "backup prune DIR --all", "--all cannot be used")
 	h.want(2, "backup --all DIR --since web1-1", `must be "last"`)
 	h.want(2, "backup web1 DIR --once-per 48h", "between 1m and 24h")
 }

@@ -46,7 +46,11 @@ func (j *backupJob) checkAll(check func(archive.Backup) error) ([]backupStatus, 
 		all = append(all, statusOf(b, problem))
 	}
 	for _, u := range l.Unreadable {
-		all = append(all, statusOf(archive.Backup{Dir: u.Dir, Domain: j.guest}, u.Err))
+		guest := u.Guest()
+		if len(j.guests) == 1 {
+			guest = j.guests[0]
+		}
+		all = append(all, statusOf(archive.Backup{Dir: u.Dir, Domain: guest}, u.Err))
 	}
 	return all, nil
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
+const snapshotUUID = "6f1d3c0a-52f4-4c7e-9d59-0c1b7a3e8f21"
+
 // backupHost serves snapshots of guests that have one disk of one block.
 type backupHost struct {
 	*testing.T
@@ -26,7 +28,8 @@ type backupHost struct {
 
 	mu       sync.Mutex // guards the remaining fields
 	night    int
-	addedVDB bool // to the persistent definition
+	addedVDB bool   // to the persistent definition
+	devices  string // further ones in the definition
 	reports  []apiv1.BackupReport
 	status   apiv1.Status
 
@@ -48,6 +51,13 @@ func newBackupHost(t *testing.T) *backupHost {
 		h.statusRequests++
 		_ = json.NewEncoder(w).Encode(h.status)
 	})
+	mux.HandleFunc("GET /v1/protections/{guest}", func(w http.ResponseWriter, _ *http.Request) {
+		if len(h.status.Protections) == 0 {
+			w.WriteHeader(http.StatusNotFound)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(h.status.Protections[0])
+	})
 	var p apiv1.ProtectionStatus
 	p.Domain, p.UUID, p.Primary = "web1", "another UUID than that of the snapshots", "h1"
 	h.status = apiv1.Status{Node: "h1", Leader: "h1", Index: 1, Protections: []apiv1.ProtectionStatus{p}}
@@ -62,19 +72,20 @@ func newBackupHost(t *testing.T) *backupHost {
 }
 
 func (h *backupHost) snapshot(w http.ResponseWriter, r *http.Request) {
-	const id = "6f1d3c0a-52f4-4c7e-9d59-0c1b7a3e8f21"
 	name := r.PathValue("guest")
 	definition := func(targets ...string) string {
-		text := fmt.Sprintf("<domain><name>%s</name><uuid>%s</uuid><devices>", name, id)
+		text := fmt.Sprintf("<domain type='test'><name>%s</name><uuid>%s</uuid><memory>1024</memory>"+
+			"<os><type>hvm</type></os><devices>%s", name, snapshotUUID, h.devices)
 		for _, target := range targets {
 			text += fmt.Sprintf("<disk type='file'><source file='/srv/%s'/><target dev='%[1]s'/></disk>", target)
 		}
 		return text + "</devices></domain>"
 	}
 	h.night++
-	s := apiv1.Snapshot{ID: "s", Node: "h2", Domain: name, UUID: id, XML: definition("vda"), Consistency: apiv1.WasOff,
-		Time:  time.Date(2020, 1, h.night, 12, 0, 0, 0, time.UTC),
-		Disks: []apiv1.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
+	s := apiv1.Snapshot{ID: "s", Node: "h2", Domain: name, UUID: snapshotUUID, XML: definition("vda"), Consistency: apiv1.WasOff,
+		Autostart: new(true),
+		Time:      time.Date(2020, 1, h.night, 12, 0, 0, 0, time.UTC),
+		Disks:     []apiv1.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
 	if h.addedVDB {
 		s.PersistentXML = definition("vda", "vdb")
 	}
@@ -93,7 +104,7 @@ func (h *backupHost) read(w http.ResponseWriter, r *http.Request) {
 }
 
 // want runs a command line, in which DIR stands for the backup directory, and checks its exit code and its output.
-func (h *backupHost) want(code int, line string, texts ...string) {
+func (h *backupHost) want(code int, line string, texts ...string) string {
 	h.Helper()
 	var out bytes.Buffer
 	args := strings.Fields("--url " + h.url + " " + strings.ReplaceAll(line, "DIR", h.dir))
@@ -105,6 +116,7 @@ func (h *backupHost) want(code int, line string, texts ...string) {
 			h.Errorf("hamgr %s: got\n%s\nwant %q", line, &out, text)
 		}
 	}
+	return out.String()
 }
 
 func (h *backupHost) lastReport() apiv1.BackupReport {

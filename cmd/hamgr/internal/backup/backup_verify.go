@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -14,12 +15,11 @@ import (
 
 func verifyCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "verify <guest> <directory>",
+		Use:   "verify <guest> ... <directory>",
 		Short: "Check backups by reading all of their data",
-		Long: `Read all backups of a guest, or one backup and the data that it inherits, and compare everything with its
-checksum. A damaged backup is marked, so that the next backup starts a new chain. The exit code is 1 if any backup
-failed the check. The command needs neither libvirt nor a cluster.`,
-		Example: `  hamgr backup verify web1 /srv/backups
+		Long: `Compare backups, and the data that they inherit, with their checksums. A damaged backup is marked, so that the next
+one starts a new chain, and the exit code is 1. The command needs neither libvirt nor a cluster.`,
+		Example: `  hamgr backup verify --all /srv/backups
   hamgr backup verify web1 /srv/backups/web1-20261226T013045Z`,
 	}
 }
@@ -27,7 +27,7 @@ failed the check. The command needs neither libvirt nor a cluster.`,
 func (j *backupJob) runVerify(cmd *cobra.Command) error {
 	var verifier archive.Verifier
 	all, err := j.checkAll(func(b archive.Backup) error {
-		bar := j.progress("verifying %s", b.Name())
+		bar := j.Progress(printable(b.Domain + ": verifying " + b.Name()))
 		defer bar.End()
 		verifier.Progress = bar.Set
 		return verifier.Verify(cmd.Context(), b)
@@ -50,7 +50,7 @@ func (j *backupJob) runVerify(cmd *cobra.Command) error {
 		return err
 	}
 
-	advice := fmt.Sprintf("make a new full backup with hamgr backup %s DIRECTORY", shell.Arg(j.guest))
+	advice := fmt.Sprintf("make a new full backup with hamgr backup %s DIRECTORY", shell.Arg(printable(cmp.Or(failed[0].Domain, "GUEST"))))
 	return apiv1.Failure(apiv1.CodeFailed, advice,
 		"%d of %s failed the verification", len(failed), countBackups(len(all)))
 }

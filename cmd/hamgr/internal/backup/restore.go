@@ -25,6 +25,9 @@ import (
 // restoreConnectTimeout limits the wait for a connection to libvirt.
 const restoreConnectTimeout = time.Minute
 
+// loadConfig reads this host's configuration. Tests replace it.
+var loadConfig = config.Load
+
 // runRestore restores the guest. It needs libvirt, but neither the daemon nor a cluster, because a backup may be all
 // that is left.
 func (j *backupJob) runRestore(cmd *cobra.Command) error {
@@ -36,13 +39,19 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		cmd.SetContext(ctx)
 	}
 
+	if cmd.Flags().Changed("name") {
+		if err := j.checkCopyName(); err != nil {
+			return err
+		}
+	}
 	j.warnIfOutdated(cmd.Context(), j.guest)
 	b, err := j.chooseBackup()
 	if err != nil {
 		return err
 	}
 
-	r, err := j.restoreFrom(cmd, b)
+	cfg, _ := loadConfig(config.DefaultPath, "") // the defaults apply if there is no configuration
+	r, err := j.restoreFrom(cmd, b, cfg)
 	if j.host != nil {
 		defer j.host.Close()
 	}
@@ -56,25 +65,31 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		return fmt.Errorf("%s was not restored: %w", j.guest, err)
 	}
 
+	for _, warning := range r.Warnings {
+		j.warn("%s", warning)
+	}
+	if j.copyName != "" {
+		return j.Print(r, r.describeCopy)
+	}
+
 	// Tell the daemon, if it is running, that the restored disks are the current ones. Otherwise hamgr protect would
 	// ask whether the guest is meant to run from older disks.
 	requestCtx, cancel := cleanupContext(ctx)
 	defer cancel()
 	_, err = j.Client().DisksHere(requestCtx, b.Domain, &apiv1.DisksRequest{KeepOlder: true})
-	for _, warning := range r.Warnings {
-		j.warn("%s", warning)
-	}
-
 	if j.rollback != nil {
 		return j.rollback.finish(ctx, r, err)
 	}
 	return j.Print(r, func(w io.Writer) {
 		r.describe(w)
+		if r.Protection != nil {
+			fmt.Fprintln(w, "hamgr protect keeps the options that it had at the time of the backup.")
+		}
 		fmt.Fprintf(w, "Next: virsh start %[1]s, and hamgr protect %[1]s\n", shell.Arg(r.Domain))
 	})
 }
 
-func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restoreResult, err error) {
+func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup, cfg config.Config) (r restoreResult, err error) {
 	ctx := cmd.Context()
 	r = restoreResult{Domain: b.Domain, From: b.Dir, Time: b.Time}
 	chain, err := b.OpenChain(ctx)
@@ -94,19 +109,24 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	if j.rollback != nil {
 		guest.MayRun, guest.Autostart = true, nil // The cluster keeps the autostart setting of a protected guest.
 		err = j.rollback.checkGuest(ctx, b)
-	} else {
-		err = j.checkCluster(ctx, &guest, &r)
+	} else if j.copyName == "" {
+		err = j.checkCluster(ctx, guest, &r)
 	}
 	if err != nil {
 		return r, err
 	}
 
-	cfg, _ := config.Load(config.DefaultPath, "") // the defaults apply if there is no configuration
 	guest.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
 	connectCtx, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
 	defer cancel()
 	if j.host, err = virt.Open(connectCtx, cfg.LibvirtURI); err != nil {
 		return r, err
+	}
+
+	if j.copyName != "" {
+		if guest, err = j.asCopy(ctx, guest, &r); err != nil {
+			return r, err
+		}
 	}
 
 	var plan *definition.RestorePlan
@@ -121,19 +141,27 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup) (r restore
 	if err := j.confirm(cmd, b, plan); err != nil {
 		return r, err
 	}
-	err = j.install(ctx, chain, plan, &r)
-	return r, err
+	if err := j.install(ctx, chain, plan, &r); err != nil || j.rollback != nil || j.copyName != "" {
+		return r, err
+	}
+
+	if err := definition.SetRestoredOptions(cfg.DiskDir, b.UUID, b.Protection); err != nil {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("its options were not saved, so pass them to hamgr protect: %v", err))
+		return r, nil
+	}
+	r.Protection = b.Protection
+	return r, nil
 }
 
 // chooseBackup returns the directory itself if it is a backup, and otherwise the newest backup in it.
 func (j *backupJob) chooseBackup() (archive.Backup, error) {
-	if b, single, err := j.singleBackup(); single {
+	if b, single, err := j.singleBackup(j.guest); single {
 		return b, err
 	}
 	b, err := archive.Last(j.dir, j.guest, false)
 	switch {
 	case errors.Is(err, archive.ErrNone):
-		return b, j.noBackups()
+		return b, j.noBackups(j.guest)
 	case err != nil:
 		return b, apiv1.Failure(apiv1.CodeFailed, "choose another backup from hamgr backup list", "%v", err)
 	}
@@ -188,7 +216,7 @@ func (j *backupJob) install(
 	}
 
 	bar := j.progress("restoring %s", chain.Name())
-	r.Images, err = chain.ExtractFor(ctx, owner, dir, bar.Set)
+	r.Images, err = chain.ExtractFor(ctx, r.Domain, owner, dir, bar.Set)
 	bar.End()
 	if err != nil {
 		return err

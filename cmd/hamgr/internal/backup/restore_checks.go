@@ -13,15 +13,21 @@ import (
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
-	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, it only adds a
-// warning to r. It also leaves autostart off if the guest is defined on another host.
-func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBackup, r *restoreResult) error {
-	status, lookupErr := j.Client().Status(ctx)
+// askCluster returns the status and the guests of all hosts. After an error, either may be incomplete.
+func (j *backupJob) askCluster(ctx context.Context) (apiv1.Status, []apiv1.HostGuest, error) {
+	status, statusErr := j.Client().Status(ctx)
+	guests, err := j.AllGuests(ctx)
+	return status, guests, errors.Join(statusErr, status.Known(), err)
+}
+
+// checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, or another host
+// may start the guest too, it adds a warning to r.
+func (j *backupJob) checkCluster(ctx context.Context, guest definition.FromBackup, r *restoreResult) error {
+	status, guests, lookupErr := j.askCluster(ctx)
 	for _, p := range status.Protections {
 		if p.Domain == guest.Name {
 			return apiv1.Failure(apiv1.CodeConflict,
@@ -30,10 +36,6 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 		}
 	}
 
-	guests, err := client.Get[[]apiv1.HostGuest](ctx, j.Client(), "/v1/guests")
-	if lookupErr == nil {
-		lookupErr = errors.Join(status.Known(), err)
-	}
 	if lookupErr != nil {
 		r.Warnings = append(r.Warnings,
 			"the cluster could not be asked about the guest; make sure that it does not run on another host")
@@ -43,10 +45,9 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 		case g.UUID != guest.UUID:
 		case g.Running:
 			return apiv1.Failure(apiv1.CodeConflict, "shut it down first", "%s is running on %s", g.Domain, g.Node)
-		case g.Node != status.Node && guest.Autostart != nil && *guest.Autostart:
-			guest.Autostart = nil
-			r.Warnings = append(r.Warnings, fmt.Sprintf(
-				"autostart was not enabled, because the guest is also defined on %s and could start twice", g.Node))
+		case g.Node != status.Node && (g.Autostart == nil || *g.Autostart):
+			r.Warnings = append(r.Warnings, fmt.Sprintf("%s could start a second copy when it boots; "+
+				"protect the guest, or run virsh autostart --disable %s there", g.Node, shell.Arg(g.Domain)))
 		}
 	}
 

@@ -8,32 +8,34 @@ import (
 	"github.com/hamgr/hamgr/cmd/internal/command"
 )
 
-var restoreFlags = []string{"disks", "yes", "trust-definition", "skip-firmware"}
+var restoreFlags = []string{"disks", "yes", "trust-definition", "skip-firmware", "name"}
 
 // restoreCommand describes the command that is available as both "hamgr restore" and "hamgr backup restore".
 func restoreCommand(path string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "restore <guest> <directory>",
 		Short: "Restore a guest from a backup",
-		Long: `Define a guest on this host from a backup. Name one backup, or the directory that contains the backups to
-use the newest one. The guest must be shut down and unprotected. The command needs libvirt, but no cluster.
+		Long: `Define a guest on this host from one backup, or from the newest in a directory. The guest must be shut down
+and unprotected, unless --name makes a copy. It keeps its autostart, and its options for hamgr protect. The command
+needs no cluster, and can be repeated after an interruption. The current images and a copy of the definition are kept.
 
-The disks are copied into new images, and every block is compared with its checksum. The guest changes only if
-everything succeeds, so an interrupted restore can be repeated. The current images and UEFI variables stay where they
-are, and hamgr saves a copy of the current definition and TPM state.
-
-The definition in a backup is not trusted. If it gives the guest access to files or devices of this host that the
-current definition does not, the command lists them and asks for confirmation. Devices, and files that not every user
-can read, require --trust-definition.`,
+If the backup gives the guest new access to this host, the command lists that and asks for confirmation. Devices, and
+files that not every user can read, require --trust-definition.`,
 		Example: fmt.Sprintf(`  %[1]s web1 /srv/backups
-  %[1]s web1 /srv/backups/web1-20261226T013045Z \
-    --disks /srv/images`, path),
+  %[1]s web1 /srv/backups/web1-20261226T013045Z --name web1-test`, path),
 	}
 }
 
 func (a *app) restore() *cobra.Command {
 	j := &backupJob{app: a}
-	return j.withRestore(restoreCommand("hamgr restore"))
+	c := j.withRestore(restoreCommand("hamgr restore"))
+	j.addNameFlag(c)
+	return c
+}
+
+func (j *backupJob) addNameFlag(c *cobra.Command) {
+	c.Flags().StringVar(&j.copyName, "name", "",
+		"restore a copy with this name beside the guest, with a new identity and without a network")
 }
 
 // withRestore adds the arguments, the flags and the action that hamgr restore and hamgr rollback share.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -14,12 +15,15 @@ import (
 // restoreResult is the JSON output of hamgr restore.
 type restoreResult struct {
 	Domain   string              `json:"domain"`
+	CopyOf   string              `json:"copy_of,omitempty"` // with --name, the guest in the backup
 	From     string              `json:"from"`
 	Time     time.Time           `json:"time"` // of the backup
 	Images   map[string]string   `json:"images"`
 	Previous definition.Replaced `json:"previous,omitzero"`
 	Missing  []string            `json:"missing,omitempty"`
 	Warnings []string            `json:"warnings,omitempty"`
+
+	Protection *apiv1.ProtectRequest `json:"protection,omitempty"` // the options that hamgr protect will use
 }
 
 func (r restoreResult) describe(w io.Writer) {

@@ -1,0 +1,159 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// restoreHost is a backupHost with libvirt's test driver, and one backup of web1.
+type restoreHost struct {
+	*backupHost
+	libvirt  *virt.Host
+	diskDir  string
+	guests   []apiv1.HostGuest // nil if the request fails
+	accepted int               // the number of requests to accept older disks
+}
+
+const restoreWeb1 = "restore web1 DIR --disks DIR/images"
+
+func newRestoreHost(t *testing.T) *restoreHost {
+	h := &restoreHost{backupHost: newBackupHost(t), diskDir: t.TempDir(), guests: []apiv1.HostGuest{}}
+	h.mux.HandleFunc("GET /v1/guests", func(w http.ResponseWriter, _ *http.Request) {
+		if h.guests == nil {
+			w.WriteHeader(http.StatusInternalServerError)
+		}
+		_ = json.NewEncoder(w).Encode(h.guests)
+	})
+	h.mux.HandleFunc("POST /v1/guests/{guest}/disks", func(http.ResponseWriter, *http.Request) { h.accepted++ })
+
+	cfg := config.Config{LibvirtURI: "test:///default", DataDir: t.TempDir(), DiskDir: h.diskDir}
+	before := loadConfig
+	loadConfig = func(string, string) (config.Config, error) { return cfg, nil }
+	var err error
+	h.libvirt, err = virt.Open(t.Context(), cfg.LibvirtURI)
+	check.Must(t, err)
+	t.Cleanup(func() {
+		for _, name := range []string{"web1", "trial", "alone"} {
+			_ = h.libvirt.WithDomain(context.Background(), name, "undefine", (*libvirt.Domain).Undefine)
+		}
+		h.libvirt.Close()
+		loadConfig = before
+	})
+
+	p := &h.status.Protections[0]
+	p.Mode, p.Prefer, p.Input = core.ModeRestart, "h2", true
+	h.want(0, "backup web1 DIR")
+	return h
+}
+
+func (h *restoreHost) autostart(name string) bool {
+	_, on, err := h.libvirt.StartSettings(h.Context(), name)
+	check.Must(h, err)
+	return on
+}
+
+func (h *restoreHost) options(uuid string) *apiv1.ProtectRequest {
+	q, err := definition.RestoredOptions(h.diskDir, uuid)
+	check.Must(h, err)
+	return q
+}
+
+func TestRestoreBesideTheGuest(t *testing.T) {
+	h := newRestoreHost(t)
+	h.guests = []apiv1.HostGuest{{Domain: "web1", UUID: snapshotUUID, Node: "h1", Running: true}, {Domain: "db1", Node: "h3"}}
+	out := h.want(0, restoreWeb1+" --name trial", "trial is restored", "addresses and keys of web1",
+		"virsh undefine trial --nvram && rm "+h.dir+"/images/trial-20200101T120000Z-vda.qcow2\n", "virsh start trial")
+	xml, err := h.libvirt.PersistentDefinition(t.Context(), "trial")
+	check.Must(t, err)
+	if strings.Contains(xml, snapshotUUID) || !strings.Contains(xml, "/images/trial-") || h.autostart("trial") {
+		t.Errorf("got %s, want a copy with its own UUID and image, and without autostart", xml)
+	}
+	if entries, _ := os.ReadDir(h.diskDir); len(entries) > 0 || h.accepted > 0 || strings.Contains(out, "could not be asked") {
+		t.Errorf("got the records %v, %d accepted disks and %q, want nothing about web1", entries, h.accepted, out)
+	}
+
+	h.want(4, restoreWeb1+" --name trial", "trial exists on this host")
+	h.want(4, restoreWeb1+" --name db1", "db1 exists on h3")
+	h.status.Protections[0].Domain = "mail"
+	h.want(4, restoreWeb1+" --name mail", "mail exists on h1")
+	h.want(2, restoreWeb1+" --name web1", "another name")
+	for _, name := range []string{"", "a/b", "a\x01", "\xff", virt.RehearsalName, strings.Repeat("a", maxCopyName+1)} {
+		h.want(2, "backup "+restoreWeb1+" --name="+name, "invalid --name")
+	}
+	h.want(2, "rollback web1 DIR --name trial", "unknown flag")
+
+	h.guests, h.devices = nil, "<disk type='file'><source file='/srv/quorum'/><target dev='vdq'/></disk>"
+	h.want(0, "backup web1 DIR")
+	h.want(0, restoreWeb1+" --name alone -o json", `"domain": "alone"`, `"copy_of": "web1"`, "could not be asked",
+		"would share with web1: vdq (/srv/quorum)")
+	h.devices = "<future/>"
+	h.want(0, "backup web1 DIR")
+	h.want(1, restoreWeb1+" --name other", "cannot be isolated")
+}
+
+func TestRestoreKeepsAutostartAndOptions(t *testing.T) {
+	h := newRestoreHost(t)
+	h.want(4, restoreWeb1, "still protected")
+	h.status.Protections = nil
+	for _, c := range []struct {
+		node      string
+		autostart *bool
+		warns     bool
+	}{{"h2", new(false), false}, {"h1", new(true), false}, {"h2", new(true), true}, {"h2", nil, true}} {
+		h.guests = []apiv1.HostGuest{{Domain: "web1", UUID: snapshotUUID, Node: c.node, Autostart: c.autostart}}
+		out := h.want(0, restoreWeb1+" --yes", "hamgr protect web1\n", "keeps the options")
+		if strings.Contains(out, "virsh autostart --disable web1") != c.warns || !h.autostart("web1") {
+			t.Errorf("%+v: got the autostart %v and %q", c, h.autostart("web1"), out)
+		}
+	}
+	want := &apiv1.ProtectRequest{Domain: "web1", Mode: core.ModeRestart, Prefer: "h2"}
+	if got := h.options(snapshotUUID); !reflect.DeepEqual(got, want) || h.accepted != 4 {
+		t.Errorf("got the options %+v and %d accepted disks, want %+v and 4", got, h.accepted, want)
+	}
+
+	h.want(0, "backup web1 DIR", "will not contain its options")
+	if out := h.want(0, restoreWeb1+" --yes"); h.options(snapshotUUID) != nil || strings.Contains(out, "keeps the options") {
+		t.Errorf("got %q, and options that this backup does not have", out)
+	}
+	check.Must(t, os.WriteFile(filepath.Join(h.diskDir, "restored"), nil, 0o600))
+	if out := h.want(0, "restore web1 DIR/web1-20200101T120000Z --disks DIR/images --yes", "were not saved"); strings.Contains(out, "keeps the") {
+		t.Errorf("got %q, although the options are lost", out)
+	}
+	h.guests = nil
+	h.want(0, restoreWeb1+" --yes", "could not be asked")
+}
+
+func TestSeveralGuests(t *testing.T) {
+	h := newBackupHost(t)
+	h.want(3, "backup list --all DIR", "there is no backup in")
+	for _, name := range []string{"web1", "db1", "mail"} {
+		h.want(0, "backup "+name+" DIR")
+	}
+	h.want(0, "backup verify web1 db1 web1 DIR", "Verified 2 backups")
+	h.want(0, "backup verify --all DIR", "Verified 3 backups")
+	h.want(0, "backup list --all DIR/web1-20200101T120000Z", "web1-")
+	h.want(3, "backup list web1 wbe2 DIR", "there is no backup of wbe2")
+	h.want(4, "backup list web1 db1 DIR/web1-20200101T120000Z", "is a backup of web1")
+	h.want(2, "backup list --all web1 DIR", "the only argument")
+	h.want(2, "backup list", "expected")
+	h.want(2, "backup prune web1 db1 DIR --keep-last 1", "expected two arguments")
+
+	check.Must(t, os.Remove(filepath.Join(h.dir, "db1-20200102T120000Z/backup.json")))
+	h.want(1, "backup verify --all DIR -o json", `"domain": "db1"`, "1 of 3 backups failed", "hamgr backup db1 DIRECTORY")
+	h.want(0, "backup list web1 db1 DIR", "unreadable")
+}

@@ -1,0 +1,81 @@
+package standby
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/beevik/etree"
+	"github.com/google/uuid"
+
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// RestoredCopy turns the guest in a backup into another one with the given name, which can run beside it. The copy has
+// its own identity, is isolated like a rehearsal, and has no network cards. removed lists the other devices and the
+// media that it lacks. The error is ErrNotIsolated if no such copy is possible.
+//
+// The restore itself gives the copy its images, its UEFI variables, its TPM state and its generation ID.
+func RestoredCopy(from definition.FromBackup, name string) (to definition.FromBackup, removed []string, err error) {
+	text, err := virt.UserXML(from.XML)
+	if err != nil {
+		return to, nil, err
+	}
+	t, err := guestxml.ReadTree(text)
+	if err != nil {
+		return to, nil, err
+	}
+
+	to = from
+	to.Name, to.UUID, to.Autostart = name, uuid.NewString(), new(false)
+	t.SelectElement("name").NotNil().SetText(to.Name)
+	t.SelectElement("uuid").NotNil().SetText(to.UUID)
+	virt.Retitle(t, func(string) string { return name + " (restored copy of " + from.Name + ")" }) // virt-manager shows it.
+	// Without these elements, SMBIOS reports the domain's UUID and no serial number.
+	removeAll(t.Element, "hwuuid", "sysinfo/system/entry[@name='uuid']", "sysinfo/*/entry[@name='serial']")
+
+	// The guest may have dedicated CPUs, NUMA nodes and huge pages.
+	removeAll(t.Element, "cputune", "numatune", "memoryBacking", "devices/memory/source/nodemask",
+		"devices/memory/source/pagesize", "devices/interface")
+	t.SelectElement("vcpu").NotNil().RemoveAttr("cpuset")
+	t.FindElement("os/varstore").NotNil().RemoveAttr("path")
+
+	removed = detachSharedDisks(t, from.Targets)
+	devices := t.SelectElement("devices").NotNil().ChildElements()
+	if err := isolate(t); err != nil {
+		return to, nil, err
+	}
+	for _, e := range devices {
+		switch {
+		case e.Parent() == nil:
+			removed = append(removed, e.Tag)
+		case (e.Tag == "serial" || e.Tag == "console") && typeOf(e) == "null":
+			e.CreateAttr("type", "pty") // for virsh console
+		}
+	}
+	to.XML = t.String()
+	return to, removed, nil
+}
+
+// detachSharedDisks removes the disks and media that are not restored, unless they are read-only files.
+func detachSharedDisks(t guestxml.Tree, restored []string) (removed []string) {
+	for _, disk := range t.Devices("disk") {
+		target := virt.TargetDev(disk)
+		if slices.Contains(restored, target) || guestxml.DiskSource(disk) == "" || isReadOnlyFile(disk) {
+			continue
+		}
+		removed = append(removed, target+" ("+guestxml.DiskSource(disk)+")")
+		if image.IsRemovable(disk) {
+			image.Eject(disk)
+		} else {
+			disk.Remove()
+		}
+	}
+	return removed
+}
+
+func isReadOnlyFile(disk *etree.Element) bool {
+	return typeOf(disk) == "file" && !guestxml.IsWritableElement(disk) && !strings.HasPrefix(guestxml.DiskSource(disk), "/dev/")
+}
