@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -62,11 +63,13 @@ func RestoredCopy(from definition.FromBackup, name string) (to definition.FromBa
 // detachSharedDisks removes the disks and media that are not restored, unless they are read-only files.
 func detachSharedDisks(t guestxml.Tree, restored []string) (removed []string) {
 	for _, disk := range t.Devices("disk") {
-		target := virt.TargetDev(disk)
-		if slices.Contains(restored, target) || guestxml.DiskSource(disk) == "" || isReadOnlyFile(disk) {
+		target, source := virt.TargetDev(disk), guestxml.DiskSource(disk)
+		// Other types, such as nvme and vhostuser, have a source without a name.
+		empty := source == "" && slices.Contains([]string{"", "file", "block"}, typeOf(disk))
+		if slices.Contains(restored, target) || empty || isReadOnlyFile(disk) {
 			continue
 		}
-		removed = append(removed, target+" ("+guestxml.DiskSource(disk)+")")
+		removed = append(removed, target+" ("+cmp.Or(source, typeOf(disk))+")")
 		if image.IsRemovable(disk) {
 			image.Eject(disk)
 		} else {

@@ -23,6 +23,7 @@ const guestInBackup = `<domain type="kvm"><name>web1</name><uuid>own</uuid><hwuu
 <disk type="block" device="cdrom"><source dev="/own"/><target dev="sdb"/></disk>
 <disk type="file" device="cdrom"><source file="/dev/own"/><target dev="sdc"/></disk>
 <disk type="block" device="cdrom"><target dev="sdd"/></disk>
+<disk type="vhostuser"><source type="unix" path="/own"/><target dev="vdc"/></disk>
 <interface type="bridge"><mac address="own"/></interface>
 <memory model="dimm"><source><nodemask>own</nodemask><pagesize>own</pagesize></source></memory>
 <serial type="file"><source path="/own"/><log file="/own"/></serial><serial type="spiceport"/>
@@ -49,7 +50,7 @@ func TestRestoredCopySharesNothing(t *testing.T) {
 			t.Errorf("want %s in %s", want, to.XML)
 		}
 	}
-	if want := []string{"vdb (/own)", "sdb (/own)", "sdc (/dev/own)", "hostdev"}; !slices.Equal(removed, want) {
+	if want := []string{"vdb (/own)", "sdb (/own)", "sdc (/dev/own)", "vdc (vhostuser)", "hostdev"}; !slices.Equal(removed, want) {
 		t.Errorf("got the removed devices %q, want %q", removed, want)
 	}
 
