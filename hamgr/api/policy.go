@@ -27,7 +27,7 @@ const (
 // policyOf returns the protection that a request asks for, without its hosts.
 func (s *Server) policyOf(q apiv1.ProtectRequest, st core.State) (core.Protection, error) {
 	p := core.Protection{Order: core.Order{
-		Domain: q.Domain, Pinned: q.Backup, Mode: cmp.Or(q.Mode, core.Buffer), OnLoss: cmp.Or(q.OnLoss, core.OnLossStop),
+		Domain: q.Domain, Pinned: q.Backup, Mode: cmp.Or(q.Mode, core.Buffer), OnLoss: q.OnLoss,
 		CopyShared: q.CopyShared, AntiAffinity: q.AntiAffinity, Unbuffered: append([]string(nil), q.Unbuffered...),
 		After: q.After, AfterLimit: milliseconds(q.AfterTimeoutMS), Prefer: q.Prefer, Accept: riskSet(q.Accept),
 	}}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
@@ -43,8 +44,13 @@ func (a *admission) useRestoredOptions() (err error) {
 		}
 	}
 
-	fill(&q.Mode, saved.Mode, omits("mode"))
-	fill(&q.OnLoss, saved.OnLoss, omits("on_loss"))
+	listed := q.Explicit != nil // hamgr protect sends the defaults of the next two options.
+	if omits("mode") && (q.Mode == "" || listed && q.Mode == core.Buffer) {
+		q.Mode = cmp.Or(saved.Mode, q.Mode)
+	}
+	if omits("on_loss") && (q.OnLoss == "" || listed && q.OnLoss == core.OnLossStop) {
+		q.OnLoss = cmp.Or(saved.OnLoss, q.OnLoss)
+	}
 	fill(&q.Input, saved.Input, omits("input"))
 	fill(&q.AntiAffinity, saved.AntiAffinity, omits("anti_affinity"))
 	fill(&q.AfterTimeoutMS, saved.AfterTimeoutMS, omits("after_timeout"))

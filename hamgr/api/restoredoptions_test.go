@@ -43,9 +43,16 @@ func TestRestoredOptionsFillWhatIsOmitted(t *testing.T) {
 		AfterTimeoutMS: 8000, Prefer: "h3", Unbuffered: []string{"vrrp"}, Accept: []string{"local-network"},
 	}
 	defaults := apiv1.ProtectRequest{Domain: "web1", Explicit: apiv1.OptionKeys(apiv1.AllOptions())}
+	command := apiv1.ProtectRequest{Domain: "web1", Mode: core.Buffer, OnLoss: core.OnLossStop, Explicit: []string{}}
+	filled := saved
+	filled.Explicit = command.Explicit
+	typed := others
+	typed.Explicit = []string{"mode", "on_loss"}
 
 	w := restoredWorld(t, saved)
-	for _, c := range [][2]apiv1.ProtectRequest{{{Domain: "web1"}, saved}, {others, others}, {defaults, defaults}} {
+	for _, c := range [][2]apiv1.ProtectRequest{
+		{{Domain: "web1"}, saved}, {others, others}, {defaults, defaults}, {command, filled}, {typed, typed},
+	} {
 		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c[0], info: apiv1.DomainInfo{Restored: &saved}}
 		check.Must(t, a.useRestoredOptions())
 		if !reflect.DeepEqual(a.q, c[1]) || len(a.ofRestore) > 0 {
@@ -67,7 +74,8 @@ func TestRestoredGuestIsProtectedWhileItBoots(t *testing.T) {
 		t.Fatalf("got %v, want a refusal of the probe that the user has typed", err)
 	}
 
-	p, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
+	command := apiv1.ProtectRequest{Domain: "web1", Mode: core.Buffer, Explicit: apiv1.OptionKeys(nil)}
+	p, err := w.client("h2").Protect(t.Context(), command, false)
 	check.Must(t, err)
 	if !p.Restored || p.Primary != "h1" || p.Mode != core.Checkpoint || p.Probe.URL != probe.URL ||
 		p.Pinned != "" || p.Prefer != "" || !slices.Equal(p.After, []string{"db1"}) {

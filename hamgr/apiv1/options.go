@@ -131,8 +131,9 @@ func SelectOptions(selected func(Option) bool) []Option {
 // AllOptions returns every option.
 func AllOptions() []Option { return slices.Clone(options) }
 
-// OptionKeys returns the keys of the given options.
-func OptionKeys(given []Option) (keys []string) {
+// OptionKeys returns the keys of the given options. The result is never nil.
+func OptionKeys(given []Option) []string {
+	keys := []string{}
 	for _, o := range given {
 		keys = append(keys, o.Key)
 	}

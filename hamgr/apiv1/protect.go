@@ -44,8 +44,9 @@ type ProtectRequest struct {
 
 	LoseNewer bool `json:"lose_newer_writes,omitempty"` // accept a guest that runs from outdated disks
 
-	// Explicit lists options that a restored guest must not take from its backup, by their keys in hamgr apply.
-	Explicit []string `json:"explicit,omitempty"`
+	// Explicit lists options that a restored guest must not take from its backup, by their keys in hamgr apply. If
+	// the list is present, a default mode or on_loss that it lacks counts as omitted.
+	Explicit []string `json:"explicit,omitzero"`
 }
 
 // The defaults of a ProtectRequest.

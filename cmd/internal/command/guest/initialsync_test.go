@@ -20,13 +20,13 @@ func TestProtect(t *testing.T) {
 		apiv1.Failure(apiv1.CodeUnreachable, "", "a moment"), commandtest.Protection(core.Protected, 1, nil)}
 	n.Want(t, 0, "web1 is protected: h1 -> h2\n", "web1: copying memory from h1 to h2\nweb1: copying memory from h1 to h2, 60%\n",
 		"protect", "web1", "--backup", "h2", "--epoch", "10ms")
-	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"explicit":["backup","epoch"]}`; n.Asked[0] != want {
+	if want := `POST /v1/protections {"domain":"web1","backup":"h2","epoch_ms":10,"mode":"buffer","on_loss":"stop","explicit":["backup","epoch"]}`; n.Asked[0] != want {
 		t.Errorf("got the request %s, want %s", n.Asked[0], want)
 	}
 
 	n.Want(t, 0, `"phase": "protected"`, "", "protect", "web1", "-o", "json")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--input", "off")
-	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","input":false,"explicit":["input"]}` {
+	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","input":false,"on_loss":"stop","explicit":["input"]}` {
 		t.Errorf("got the request %s, want one that disables input copies", got)
 	}
 
@@ -43,7 +43,7 @@ func TestProtect(t *testing.T) {
 
 	n.Want(t, 2, "", "invalid --input perhaps: must be on or off", "protect", "web1", "--input", "perhaps")
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false")
-	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1"}` {
+	if got := n.Asked[len(n.Asked)-1]; got != `POST /v1/protections {"domain":"web1","mode":"buffer","on_loss":"stop","explicit":[]}` {
 		t.Errorf("got the request %s, want only the default options", got)
 	}
 }

@@ -57,13 +57,7 @@ values of --unbuffered, --after and --accept with commas, because a word after a
   hamgr protect web1 --probe ''     # remove the health probe`,
 		ValidArgsFunction: a.CompleteUnprotected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			// An omitted option stays empty, so that a restored guest can take it from its backup.
-			if cmd.Flags().Changed("mode") {
-				q.Mode = core.Mode(mode)
-			}
-			if cmd.Flags().Changed("on-loss") {
-				q.OnLoss = core.LossPolicy(loss)
-			}
+			q.Mode, q.OnLoss = core.Mode(mode), core.LossPolicy(loss)
 			q.Explicit = apiv1.OptionKeys(givenOptions(cmd, q))
 			// The API would treat 0 as the default, and would round fractions of a millisecond.
 			if cmd.Flags().Changed("epoch") && (epoch < time.Millisecond || epoch%time.Millisecond != 0) {
