@@ -3904,6 +3904,10 @@ components:
           type:
             - array
             - "null"
+        restored:
+          anyOf:
+            - $ref: '#/components/schemas/ProtectRequest'
+            - type: "null"
         running:
           type: boolean
         serves:
@@ -4779,6 +4783,10 @@ components:
       type: object
     HostGuest:
       properties:
+        autostart:
+          anyOf:
+            - type: boolean
+            - type: "null"
         domain:
           type: string
         memory_bytes:
@@ -5329,6 +5337,12 @@ components:
           type: string
         epoch_ms:
           type: integer
+        explicit:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         input:
           anyOf:
             - type: boolean
@@ -5562,6 +5576,8 @@ components:
           type:
             - array
             - "null"
+        restored:
+          type: boolean
         seed:
           $ref: '#/components/schemas/core.SeedState'
         shared_disks:
