@@ -67,8 +67,8 @@ func TestConvertedGuest(t *testing.T) {
 s|<devices>|<genid/><cpu mode="host-model"/><devices>`+strings.ReplaceAll(convertedDevices, "\n", "")+`|' >/tmp/g1.xml
 virsh -q define /tmp/g1.xml`)
 	definition := func() string { return saidOn(t, b, "h1", "virsh dumpxml --inactive g1") }
-	wantText(t, "the suggestions", tell(t, b, "h1", "tune", "g1"), "vsock", "hamgr tune g1 --cpu")
-	t.Log(saidOn(t, b, "h1", "hamgr tune g1 --yes && hamgr tune g1 --cpu"))
+	wantText(t, "the suggestions", tell(t, b, "h1", "tune", "g1"), "vsock", "hamgr tune g1 --yes --cpu")
+	t.Log(saidOn(t, b, "h1", "hamgr tune g1 --yes --cpu"))
 	wantText(t, "the tuned CPU", definition(), "<cpu mode='custom'")
 	onHost(t, b, "h1", "virsh start g1")
 	must(t, b.WaitPing(t.Context(), guestAddr))

@@ -2,6 +2,7 @@ package guest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -39,13 +40,16 @@ A guest with its host's CPU model can only fail over to the same CPU features, w
   hamgr tune web1 --yes --cpu`,
 		ValidArgsFunction: a.CompleteGuests,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if legacy && cpu && !yes {
+				return errors.New("--cpu and --legacy-virtio cannot be used together without --yes")
+			}
 			var q *apiv1.TuneRequest // nil only asks for suggestions
 			if yes || undo || cpu {
 				q = &apiv1.TuneRequest{Undo: undo, CPU: cpu, LegacyVirtio: legacy}
 			}
 			t, err := requestTuning(cmd.Context(), a.Client(), args[0], q, legacy)
 			if err == nil && yes && cpu { // The CPU comes first, because the other changes depend on its features.
-				t, err = tuneAfterCPU(cmd.Context(), a.Client(), t)
+				t, err = tuneAfterCPU(cmd.Context(), a.Client(), t, legacy)
 			}
 			if err != nil {
 				return err
@@ -66,7 +70,6 @@ A guest with its host's CPU model can only fail over to the same CPU features, w
 	c.MarkFlagsMutuallyExclusive("yes", "dry-run")
 	c.MarkFlagsMutuallyExclusive("undo", "dry-run", "cpu")
 	c.MarkFlagsMutuallyExclusive("legacy-virtio", "undo")
-	c.MarkFlagsMutuallyExclusive("legacy-virtio", "cpu")
 	return c
 }
 
@@ -86,8 +89,8 @@ func requestTuning(ctx context.Context, c *client.Client, guest string, q *apiv1
 }
 
 // tuneAfterCPU applies the other changes after that of the CPU, and returns the result of both.
-func tuneAfterCPU(ctx context.Context, c *client.Client, cpu apiv1.Tuning) (apiv1.Tuning, error) {
-	t, err := c.Tune(ctx, cpu.Domain, &apiv1.TuneRequest{})
+func tuneAfterCPU(ctx context.Context, c *client.Client, cpu apiv1.Tuning, legacy bool) (apiv1.Tuning, error) {
+	t, err := c.Tune(ctx, cpu.Domain, &apiv1.TuneRequest{LegacyVirtio: legacy})
 	if !cpu.Done {
 		return t, err
 	}
@@ -124,7 +127,7 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff, legacy bool) {
 		fmt.Fprintf(w, "%s is already tuned. Shut it down and start it for the changes to take effect.\n", t.Domain)
 	case len(t.Changes) == 0:
 		fmt.Fprintf(w, "Nothing to tune for %s.\n", t.Domain)
-	case t.Done && (t.SharedCPU != "" || !t.ShortensPauses()):
+	case t.Done && (t.SharedCPU != "" && t.Saves == 0 || !t.ShortensPauses()):
 		fmt.Fprintf(w, "Updated the definition of %s:\n", t.Domain)
 	case t.Done:
 		fmt.Fprintf(w, "Updated the definition of %s. These changes make its pauses %s:\n", t.Domain, describeSaving(t))
@@ -161,12 +164,10 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff, legacy bool) {
 	switch {
 	case t.Done && (t.Running || t.PauseMS > 0):
 		fmt.Fprintln(w, "The changes take effect after a full shutdown and start.")
-	case !t.Done && len(t.Changes) > 0 && legacy:
-		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --legacy-virtio --yes\n", shell.Arg(t.Domain))
 	case !t.Done && len(t.Changes) > 0:
-		fmt.Fprintf(w, "To apply them, run: hamgr tune %s --yes\n", shell.Arg(t.Domain))
+		fmt.Fprintln(w, "To apply them, run:", tuneCommand(t, legacy))
 	}
-	showCPUOffer(w, t)
+	showCPUOffer(w, t, legacy)
 	showModernVirtio(w, t)
 	if t.SlowTimers != "" {
 		fmt.Fprintf(w, "Timers still stop during checkpoints, because %s.\n", t.SlowTimers)
@@ -176,11 +177,25 @@ func showTuning(w io.Writer, t apiv1.Tuning, undo, diff, legacy bool) {
 	}
 }
 
-func showCPUOffer(w io.Writer, t apiv1.Tuning) {
+// tuneCommand returns the one command that makes all changes of a preview.
+func tuneCommand(t apiv1.Tuning, legacy bool) string {
+	line := "hamgr tune " + shell.Arg(t.Domain)
+	if legacy {
+		line += " --legacy-virtio"
+	}
+	if legacy || len(t.Changes) > 0 {
+		line += " --yes"
+	}
+	if t.SharedCPU != "" && !t.Done {
+		line += " --cpu"
+	}
+	return line
+}
+
+func showCPUOffer(w io.Writer, t apiv1.Tuning, legacy bool) {
 	if t.SharedCPU != "" && !t.Done {
 		fmt.Fprintf(w, "%s uses its host's CPU model, so a microcode update can leave it without a backup host. "+
-			"To use %s, which all hosts support, run: hamgr tune %s --cpu\n", t.Domain, t.SharedCPU,
-			shell.Arg(t.Domain))
+			"To use %s, which all hosts support, run: %s\n", t.Domain, t.SharedCPU, tuneCommand(t, legacy))
 	}
 }
 
@@ -192,7 +207,7 @@ func showModernVirtio(w io.Writer, t apiv1.Tuning) {
 	}
 	if len(v.Offer) > 0 {
 		fmt.Fprintf(w, "Virtio 0.9 would shorten the pauses, but %s is not known to have the driver. If its kernel "+
-			"has CONFIG_VIRTIO_PCI_LEGACY, run: hamgr tune %s --legacy-virtio --yes\n", t.Domain, shell.Arg(t.Domain))
+			"has CONFIG_VIRTIO_PCI_LEGACY, run: %s\n", t.Domain, tuneCommand(t, true))
 		return
 	}
 	devices := map[string][]string{}
@@ -252,5 +267,5 @@ func ShowTuningHint(ctx context.Context, a *command.App, w io.Writer, p core.Pro
 	if t.Gain != "" {
 		fmt.Fprintln(w, t.Gain)
 	}
-	showCPUOffer(w, t)
+	showCPUOffer(w, t, false)
 }

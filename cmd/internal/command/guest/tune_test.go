@@ -167,3 +167,26 @@ func TestTuneAfterAnUnchangedCPU(t *testing.T) {
 		t.Errorf("got the requests %q, want none after the failure", n.Asked)
 	}
 }
+
+func TestTuneNeedsOneCall(t *testing.T) {
+	const route = " /v1/guests/web1/tuning"
+	n := newNode(t)
+	preview := apiv1.Tuning{Domain: "web1", SharedCPU: "EPYC"}
+	n.Answers["GET"+route] = []any{&preview}
+	n.Want(t, 0, "which all hosts support, run: hamgr tune web1 --cpu\n", "", "tune", "web1")
+
+	preview.LegacyVirtio = &apiv1.LegacyVirtio{Offer: []apiv1.Change{{What: "virtio 0.9"}}}
+	n.Want(t, 0, "LEGACY, run: hamgr tune web1 --legacy-virtio --yes --cpu\n", "", "tune", "web1")
+
+	preview.Changes = []apiv1.Change{{What: "no memory balloon"}}
+	n.Want(t, 0, "To apply them, run: hamgr tune web1 --yes --cpu\n", "", "tune", "web1")
+	n.Want(t, 0, "which all hosts support, run: hamgr tune web1 --yes --cpu\n", "", "tune", "web1")
+
+	cpu := apiv1.Tuning{Domain: "web1", Done: true, SharedCPU: "EPYC", Changes: []apiv1.Change{{What: "CPU: EPYC"}}}
+	n.Answers["POST"+route] = []any{cpu, apiv1.Tuning{Domain: "web1", Done: true, Saves: 60, Changes: preview.Changes}, cpu}
+	n.Want(t, 0, "about 60% shorter:\n  CPU: EPYC\n", "", "tune", "web1", "--legacy-virtio", "--yes", "--cpu")
+	if n.Count("POST"+route+` {"legacy_virtio":true}`) != 1 {
+		t.Errorf("got the requests %q, want the second one for legacy virtio", n.Asked)
+	}
+	n.Want(t, 0, "Updated the definition of web1:\n", "", "tune", "web1", "--cpu")
+}
