@@ -114,7 +114,8 @@ func IfHostsDie(s State, v View) []HostDeath {
 	all, onHost := slices.Sorted(maps.Keys(s.Protections)), map[string][]string{}
 	for _, domain := range all {
 		p := s.Protections[domain]
-		onHost[p.Primary], onHost[p.Backup] = append(onHost[p.Primary], domain), append(onHost[p.Backup], domain)
+		replica := p.replicaHost()
+		onHost[p.Primary], onHost[replica] = append(onHost[p.Primary], domain), append(onHost[replica], domain)
 	}
 
 	a, list := NewAgenda(s), make([]HostDeath, 0, len(s.Nodes))
@@ -124,7 +125,7 @@ func IfHostsDie(s State, v View) []HostDeath {
 			guests = all
 		}
 		for _, domain := range guests {
-			if p := s.Protections[domain]; p.Primary == n || p.Phase != Off {
+			if p := s.Protections[domain]; p.Primary == n || p.replicaHost() == n || p.Phase != Off {
 				d := f.forGuest(domain)
 				host.Guests = append(host.Guests, GuestDeath{domain, d.Outcome, d.Backup, d.Survives})
 			}
@@ -132,6 +133,14 @@ func IfHostsDie(s State, v View) []HostDeath {
 		list = append(list, host)
 	}
 	return list
+}
+
+// replicaHost returns the backup host, or the host with the replica of a guest that is off. It is empty if there is none.
+func (p Protection) replicaHost() string {
+	if p.Phase == Off && p.Spare.Node != p.Primary {
+		return p.Spare.Node
+	}
+	return p.Backup
 }
 
 // whyNoDecisions says why the cluster could not decide anything in the view v, in which node is down. Either the quorum

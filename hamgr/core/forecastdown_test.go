@@ -78,3 +78,47 @@ func TestForecastPutsNoReplicaOnTheFailedHost(t *testing.T) {
 
 	wantEqual(t, "the backup host without h2", IfHostsDie(s, v)[1].Guests[0].Backup, "h3")
 }
+
+func TestForecastOfAStoppedGuest(t *testing.T) {
+	const already, noHost = "it is off, and h1 is already down; ", "no host with its disks would be up"
+	const boot = "run hamgr start g to boot it on h2 with no data loss"
+	complete := Spare{Node: "h2", Complete: true}
+	for name, c := range map[string]struct {
+		replica          Spare
+		dead, fails      string
+		want             string
+		survives, listed bool
+	}{
+		"its host":           {complete, "", "h1", "it is off; " + boot, true, true},
+		"its replica's host": {complete, "", "h2", "it is off, and can be started on h1", true, true},
+		"its host is dead":   {complete, "h1", "h3", already + boot, true, false},
+		"a stale replica":    {Spare{Node: "h2"}, "h1", "h3", already + "run hamgr start --lose-newer-writes", false, false},
+		"no replica":         {Spare{}, "h1", "h3", already + "no other host has its disks", false, false},
+		"its last copy":      {complete, "h1", "h2", already + noHost, false, true},
+		"a dead replica":     {complete, "h2", "h1", "it is off; " + noHost, false, true},
+		"no quorum":          {complete, "h4 h5", "h3", "it is off; hamgr could not start it: 2 of 5", true, false},
+		"no quorum, replica": {complete, "h4 h5", "h2", "it is off; hamgr could not start it: 2 of 5", true, true},
+	} {
+		p := Protection{Order: Order{Domain: "g", Mode: Buffer}, Owner: Owner{Primary: "h1", Phase: Off}}
+		p.Spare = c.replica
+		s := State{Nodes: map[string]Node{}, Managers: map[string]string{}, Protections: map[string]Protection{"g": p}}
+		v := View{
+			Dead:        func(host string) (bool, string) { return strings.Contains(c.dead, host), "" },
+			HostSilence: func(string) time.Duration { return 0 },
+		}
+		hosts := []string{"h1", "h2", "h3", "h4", "h5"}
+		for _, host := range hosts {
+			s.Nodes[host], s.Managers[host] = Node{Name: host}, ""
+			if !strings.Contains(c.dead, host) {
+				v.Alive = append(v.Alive, host)
+			}
+		}
+
+		e, _ := Explain(s, v, "g")
+		i := slices.Index(hosts, c.fails)
+		if got := e.IfDead[i]; !strings.HasPrefix(got.Outcome, c.want) || got.Survives != c.survives {
+			t.Errorf("%s: got %+v, want %q and survives = %t", name, got, c.want, c.survives)
+		}
+		wantEqual(t, name+": listed for the host", len(IfHostsDie(s, v)[i].Guests) == 1, c.listed)
+	}
+}

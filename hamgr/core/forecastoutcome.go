@@ -6,7 +6,7 @@ import "fmt"
 func (f forecast) forGuest(domain string) Death {
 	before, after := f.before.Protections[domain], f.after.Protections[domain]
 	if before.Phase == Off {
-		return before.deathWhileOff(f.node)
+		return f.forStoppedGuest(before)
 	}
 	d := Death{Node: f.node}
 	if down := f.alreadyDown(before, after); down != "" {
@@ -118,10 +118,27 @@ func describeOutcome(before, after Protection, node string) string {
 	return notAffected
 }
 
-// deathWhileOff returns the effect of a node's failure on a guest that is off.
-func (p Protection) deathWhileOff(node string) Death {
-	if node != p.Primary {
-		return Death{Node: node, Outcome: "it is off, and can be started on " + p.Primary, Survives: true}
+// forStoppedGuest is forGuest for a guest that is off. It survives if a host that is up has all of its writes.
+func (f forecast) forStoppedGuest(p Protection) Death {
+	hostDown, _ := f.view.Dead(p.Primary) // The view includes the simulated failure.
+	replicaDown := false
+	if p.Spare.Node != "" {
+		replicaDown, _ = f.view.Dead(p.Spare.Node)
 	}
-	return Death{Node: node, Outcome: "it is off; " + p.OffAdvice(), Survives: p.Spare.Complete}
+
+	d := Death{Node: f.node, Outcome: "it is off", Survives: !hostDown || p.Spare.Complete && !replicaDown}
+	if hostDown && f.node != p.Primary {
+		d.Outcome += ", and " + p.Primary + " is already down"
+	}
+	switch {
+	case hostDown && replicaDown:
+		d.Outcome += "; no host with its disks would be up"
+	case f.undecided != "":
+		d.Outcome += "; hamgr could not start it: " + f.undecided
+	case hostDown:
+		d.Outcome += "; " + p.OffAdvice()
+	default:
+		d.Outcome += ", and can be started on " + p.Primary
+	}
+	return d
 }

@@ -123,7 +123,7 @@ func TestForecastsAgreeWithThoseOfAllGuests(t *testing.T) {
 		for i, node := range r.hosts {
 			f, want := plainForecast(r.State, r.View, node), HostDeath{node, []GuestDeath{}}
 			for _, name := range r.guests {
-				if p := r.Protections[name]; p.Primary == node || p.Backup == node || f.undecided != "" && p.Phase != Off {
+				if p := r.Protections[name]; p.Primary == node || p.replicaHost() == node || f.undecided != "" && p.Phase != Off {
 					d := f.forGuest(name)
 					want.Guests = append(want.Guests, GuestDeath{name, d.Outcome, d.Backup, d.Survives})
 				}

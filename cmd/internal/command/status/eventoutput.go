@@ -22,12 +22,17 @@ func showEventRows(w io.Writer, list ...core.Event) {
 		if e.Generation > 0 {
 			generation = fmt.Sprint(e.Generation)
 		}
-		if e.TriggeredBy().Kind == core.TriggerPlanned {
-			e.Kind = "planned-move" // The stored kind, which scripts and alarms see, is the same for both.
-		}
 		fmt.Fprintf(w, eventRowFormat, e.Time.Local().Format(command.PreciseTimeLayout),
-			command.SingleLine(cmp.Or(e.Domain, "-")), e.Kind, generation, describeEvent(e))
+			command.SingleLine(cmp.Or(e.Domain, "-")), shownKind(e), generation, describeEvent(e))
 	}
+}
+
+// shownKind tells a planned move from a failover. The stored kind, which scripts and alarms see, is the same for both.
+func shownKind(e core.Event) core.Kind {
+	if e.TriggeredBy().Kind == core.TriggerPlanned {
+		return "planned-move"
+	}
+	return e.Kind
 }
 
 // describeEvent returns the hosts and the cause of an event.

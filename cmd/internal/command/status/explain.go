@@ -164,6 +164,6 @@ func showExplanation(w io.Writer, e core.Explanation, down apiv1.Outages) {
 
 	fmt.Fprintln(w, "Recent events:")
 	for _, x := range e.Events {
-		fmt.Fprintf(w, "  %s  %-13s  %s\n", x.Time.Local().Format(command.PreciseTimeLayout), x.Kind, describeEvent(x))
+		fmt.Fprintf(w, "  %s  %-13s  %s\n", x.Time.Local().Format(command.PreciseTimeLayout), shownKind(x), describeEvent(x))
 	}
 }
