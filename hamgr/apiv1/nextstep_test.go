@@ -83,7 +83,7 @@ func TestNextStep(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := Status{Index: 1, Leader: "h2", Protections: make([]ProtectionStatus, 1)}
 			for _, host := range []string{"h1", "h2", "h3"} {
-				s.Nodes = append(s.Nodes, NodeStatus{Node: core.Node{Name: host}, Manager: true, State: "alive"})
+				s.Nodes = append(s.Nodes, NodeStatus{Node: core.Node{Name: host}, Manager: true, State: "alive", LastHeardMS: new(int64)})
 			}
 			p := &s.Protections[0]
 			p.Domain, p.Phase, p.Primary, p.Backup = "web1", core.Protected, "h2", "h3"

@@ -14,11 +14,19 @@ type Problem = problem.Problem
 // SyncStep is the step, in percent, in which messages report the progress of a sync. It limits their number.
 const SyncStep = 25
 
+// goneAfter is the silence after which a host's replacement is mentioned. It is longer than a server's reboot.
+const goneAfter = 10 * time.Minute
+
+// staysDown reports whether a node has been unreachable for long, or ever since the responding daemon started.
+func (n NodeStatus) staysDown() bool {
+	return n.State == "silent" && (n.LastHeardMS == nil || *n.LastHeardMS >= goneAfter.Milliseconds())
+}
+
 // Evaluate returns the value for Status.Problems. state is the cluster state from which the status was made.
 func (s Status) Evaluate(state core.State, now time.Time) []Problem {
 	f := problem.Facts{
 		Now: now, Managers: s.Warning, Limits: s.Limits, Shortages: s.Shortages, Network: s.Network,
-		PendingReturn: s.PendingReturn,
+		PendingReturn: s.PendingReturn, Gone: map[string]bool{},
 		AlarmProblems: s.AlarmProblems, Down: map[string]string{}, Guests: map[string]problem.GuestFacts{},
 	}
 	if err := s.Known(); err != nil {
@@ -32,7 +40,7 @@ func (s Status) Evaluate(state core.State, now time.Time) []Problem {
 	}
 	for _, n := range s.Nodes {
 		if n.isDown() {
-			f.Down[n.Name] = n.Condition()
+			f.Down[n.Name], f.Gone[n.Name] = n.Condition(), n.staysDown()
 		}
 	}
 	for _, p := range s.Protections {

@@ -59,7 +59,8 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Events: []Event{}}
 	e.Next, e.Wait = nextStep(s, v, p)
 	e.Next += but(p.Power.describe())
-	if faults := describeFaults(p.Faults(v.Now)); !strings.Contains(e.Next, faults) {
+	primaryDown, _ := v.Dead(p.Primary)
+	if faults := describeFaults(p.ForAdvice(primaryDown).Faults(v.Now)); !strings.Contains(e.Next, faults) {
 		e.Next += but(faults)
 	}
 	if g, number, ok := s.MemberOf(p.UUID); ok {

@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -36,6 +37,18 @@ func (p Protection) SpareAdvice() string {
 	return fmt.Sprintf("%s has its disks as of %s; if %s is powered off and will not be back soon, "+
 		"run hamgr start --lose-newer-writes %s to boot from them and discard all later writes",
 		p.Spare.Node, moment(p.Spare.Of), p.Primary, shell.Arg(p.Domain))
+}
+
+// NotResumed begins the cause of a failed start of a guest whose memory libvirt has saved.
+const NotResumed = "its saved memory was not resumed"
+
+// ForAdvice returns p without its stale replica, if the guest can boot from its own disks once its saved memory is
+// discarded. The result is only for display.
+func (p Protection) ForAdvice(primaryDown bool) Protection {
+	if p.Phase == Lost && !primaryDown && strings.Contains(p.Reason, NotResumed) {
+		p.Spare = Spare{}
+	}
+	return p
 }
 
 func (r Spare) uncleanCopy() string {

@@ -21,6 +21,7 @@ type Facts struct {
 	Managers string // a weakness of the set of managers
 
 	Down   map[string]string     // the nodes that have a fault, with words that complete "h2 is ..."
+	Gone   map[string]bool       // those of them that have been unreachable for long, and may never return
 	Guests map[string]GuestFacts // by name
 
 	Limits        []core.Limit
@@ -66,6 +67,7 @@ func OfCluster(s core.State, f Facts) []Problem {
 		if waitsForStorage(s, p) { // The storage is the problem, and a guest agent would not help.
 			facts.ClockLoss, facts.TimerLoss = 0, 0
 		}
+		p = p.ForAdvice(f.Down[p.Primary] != "")
 		list = append(list, withSingleCopy(OfGuest(p, facts, f.Now), s, p, f)...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
@@ -189,7 +191,11 @@ func ofNode(s core.State, name string, f Facts) (list []Problem) {
 	case down != "" && n.Witness:
 		list = append(list, WitnessDown.with(details{host: name, headline: name + " is " + down}))
 	case down != "":
-		list = append(list, HostDown.with(details{host: name, headline: name + " is " + down}))
+		p := HostDown.with(details{host: name, headline: name + " is " + down})
+		if f.Gone[name] {
+			p.Advice += `; if it cannot be repaired, see "Replace a host" in docs/recipes.md`
+		}
+		list = append(list, p)
 	case n.Leaving:
 		list = append(list, HostStopping.with(details{host: name, headline: name + " is shutting down or rebooting"}))
 	}

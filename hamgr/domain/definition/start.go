@@ -7,6 +7,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -51,7 +52,26 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 		return err
 	}
 	h.RepairTuning(ctx, name)
-	return withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
+	err = withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
+	return withSavedMemoryAdvice(ctx, h, name, err)
+}
+
+// withSavedMemoryAdvice explains a failed start of a guest with saved memory, which libvirt would try to resume at every
+// start. Only the owner may give that memory up. The advice comes first, because a long cause is shortened.
+func withSavedMemoryAdvice(ctx context.Context, h *virt.Host, name string, failure error) error {
+	if failure == nil {
+		return nil
+	}
+	var saved bool
+	err := h.WithDomain(ctx, name, "inspect", func(d *libvirt.Domain) (err error) {
+		saved, err = d.HasManagedSaveImage(0)
+		return err
+	})
+	if err != nil || !saved {
+		return failure
+	}
+	return fmt.Errorf("%s (to boot without it, and lose unsaved work, "+
+		"run virsh managedsave-remove %s on its host, and start it again): %w", core.NotResumed, shell.Arg(name), failure)
 }
 
 // checkUsesNewest returns an error unless newestDir is empty, contains one of the guest's disks, or has only disks that

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 )
@@ -108,4 +110,21 @@ func TestGuestStartsWithoutTheLastDiskInItsCopy(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFailedStartNamesTheSavedMemory(t *testing.T) {
+	b, ctx := newRestoreBed(t), t.Context()
+	name := b.from.Name
+	must(t, b.host.Define(ctx, b.with("")))
+	if got := withSavedMemoryAdvice(ctx, b.host, name, os.ErrInvalid); got.Error() != os.ErrInvalid.Error() {
+		t.Errorf("got %v without saved memory, want the plain error", got)
+	}
+
+	must(t, b.host.WithDomain(ctx, name, "save", func(d *libvirt.Domain) error { return errors.Join(d.Create(), d.ManagedSave(0)) }))
+	must(t, withSavedMemoryAdvice(ctx, b.host, name, nil))
+	got := withSavedMemoryAdvice(ctx, b.host, name, os.ErrInvalid)
+	if !errors.Is(got, os.ErrInvalid) || !strings.Contains(got.Error(), "virsh managedsave-remove "+name) {
+		t.Errorf("got %v, want the cause and the advice", got)
+	}
+	must(t, b.host.WithDomain(ctx, name, "discard", func(d *libvirt.Domain) error { return d.ManagedSaveRemove(0) }))
 }

@@ -177,7 +177,9 @@ func (b *bench) goesOnWithSaved(name string) {
 		}
 		return
 	}
-	b.Log(refused)
+	if b.Log(refused); !strings.Contains(refused.Error(), "virsh managedsave-remove") {
+		b.Error("got no advice on the saved memory")
+	}
 	b.must(b.h.WithDomain(b.ctx, name, "look at", func(d *libvirt.Domain) error {
 		if saved, err := d.HasManagedSaveImage(0); err != nil || !saved {
 			b.Errorf("got saved memory = %v (%v) after a failed start, want true", saved, err)

@@ -49,7 +49,8 @@ func TestOverviewOpensWithTheGuestsThatAreDown(t *testing.T) {
 	lines := overviewOf(s)
 	for i, want := range map[int]string{
 		0: "warning: 4 guests are down (1 lost, 1 waiting, 1 failed to start, 1 recovering); x may be down (on an",
-		1: "warning: h2 is unreachable; check the host and its network; 3 similar messages concern h3, h4, h5",
+		1: "warning: h2 is unreachable; check the host and its network; if it cannot be repaired, see " +
+			`"Replace a host" in docs/recipes.md; 3 similar messages concern h3, h4, h5`,
 		3: "v ", 4: "w ", 5: "y ", 6: "z ", 7: "x ", 8: "a00 ", 68: "v is lost",
 		73: "a00 is solo; if this persists, run hamgr explain a00; 29 similar messages concern a01, a02,",
 	} {

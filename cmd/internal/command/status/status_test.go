@@ -132,7 +132,7 @@ func TestWaitingGuestAndDiscardedEvents(t *testing.T) {
 func TestStatusCheck(t *testing.T) {
 	n := newNode(t)
 	away := commandtest.Protection(core.Protected, 1, nil)
-	away.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h2"}, State: "silent"}}
+	away.Nodes = []apiv1.NodeStatus{{Node: core.Node{Name: "h2"}, State: "silent", LastHeardMS: new(int64)}}
 	for _, c := range []struct {
 		s       apiv1.Status
 		all     int
