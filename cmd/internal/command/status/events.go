@@ -29,6 +29,9 @@ func (a *app) events() *cobra.Command {
   hamgr events --follow -o json`,
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if follow { // A reader of the stream would mistake an error for an event.
+				a.Stdout()
+			}
 			filter := eventFilter{guest: strings.Join(args, "")}
 			if filter.since, err = parseSince(since, time.Now()); err != nil {
 				return err
