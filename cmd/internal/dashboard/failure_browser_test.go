@@ -24,7 +24,8 @@ func withoutLeader() *cluster {
 
 func seesStaleState(t *testing.T, open opener) {
 	x := open(withoutLeader(), desk, "")
-	x.untilText(".headline", "no leader: start h1 or h2. Showing the last known state.")
+	x.untilText(".verdict", "no leader: start h1 or h2.")
+	x.untilText(".headline", "Showing the last known state.")
 	if green := ask[int](x, `document.querySelectorAll('.guest.good').length`); green != 0 {
 		t.Errorf("got %d green guests, want 0", green)
 	}
@@ -38,7 +39,7 @@ func mixedModes() *cluster {
 
 func seesGuestsAtRisk(t *testing.T, open opener) {
 	x := open(oneHostDown(), desk, "")
-	x.untilText(".rows li", "web1 at risk")
+	x.untilText(".rows li", "web1 protected (at risk)")
 	if green := ask[int](x, `document.querySelectorAll('.guest.good').length`); green != 0 {
 		t.Errorf("got %d green guests, want 0", green)
 	}

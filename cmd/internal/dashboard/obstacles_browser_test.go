@@ -131,5 +131,6 @@ func meetsARefusedMove(_ *testing.T, open opener) {
 	x := open(c, desk, "#guest/web1")
 	x.click("#move")
 	x.untilText("dialog .progress", "web1 cannot move:")
-	x.until("no move is offered", `document.getElementById('do') === null`)
+	x.untilDisabled("do")
+	x.lacks("dialog", "will move")
 }

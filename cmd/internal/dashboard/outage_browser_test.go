@@ -76,8 +76,8 @@ const (
 
 func seesOutageOfASite(t *testing.T, open opener) {
 	x := open(largeSite(), desk, "")
-	x.until("the count opens the page", `document.querySelector('h1').innerText.startsWith('32 guests are down.')`)
-	x.untilText(".verdict", "31 similar problems concern prod-")
+	x.until("the count opens the page", `document.querySelector('h1').innerText.startsWith('32 guests are down (')`)
+	x.untilText(".verdict", "Similar problems concern prod-")
 	x.until("the first guest is down", firstGuestIsDown)
 	x.untilText(".hosts summary", "64 hosts, 2 with a fault: kvm-rack-01 and kvm-rack-02")
 	x.click(".hosts summary")
@@ -89,7 +89,7 @@ func seesOutageOfASite(t *testing.T, open opener) {
 
 func seesOutageOnPhone(t *testing.T, open opener) {
 	x := open(twoOfFiveDown(), phone, "")
-	x.untilText("h1", "20 guests are down.")
+	x.untilText("h1", "20 guests are down (")
 	x.until("the first guest is down", firstGuestIsDown)
 	if n := ask[int](x, cutNamesOfDownGuests); n > 0 {
 		t.Errorf("%d names of guests that are down are truncated", n)
@@ -115,8 +115,8 @@ func lose(p *core.Protection) { p.Phase, p.Backup = core.Lost, "" }
 func seesDownGuestsFirst(_ *testing.T, open opener) {
 	c := small().change("web2", lose)
 	x := open(c, desk, "")
-	x.untilText("h1", "1 guest is down. web2 is lost")
-	x.untilText(".rows li:first-child", "web2 lost")
+	x.untilText("h1", "web2 is down (lost). web2 is lost")
+	x.untilText(".rows li:first-child", "web2 down (lost)")
 	c.do(func() { c.change("web1", lose).change("db1", lose).change("cache", lose) })
 	x.do(chromedp.Reload())
 	x.untilText("aside .events", "and 1 more: guest is lost")
@@ -136,7 +136,7 @@ func seesEveryAlarm(_ *testing.T, open opener) {
 func seesGuestsOfASilentHost(_ *testing.T, open opener) {
 	c := small()
 	c.dead["h1"] = true
-	open(c, desk, "").untilText("h1", "2 guests may be down.")
+	open(c, desk, "").untilText("h1", "2 guests may be down (")
 }
 
 func drainsABusyHost(t *testing.T, open opener) {
@@ -159,10 +159,10 @@ func startsGuests(t *testing.T, open opener) {
 		p.Spare = core.Spare{Node: "h2", NotBooted: "a bridge is missing"}
 	})
 	for c, want := range map[*cluster][2]string{
-		small().change("web1", off):  {"web1 will boot on h1 from its most recent disks.", "h1"},
-		small().change("web1", lose): {"web1 will boot on h1 from its most recent disks.", "h1"},
-		notBooted:                    {"web1 will boot on h2 from its most recent disks.", "h2"},
-		hostDown:                     {"so web1 will boot on h2. Make sure that it is not running on h1.", "h2"},
+		small().change("web1", off):  {"web1 will start on h1, with all of its writes.", "h1"},
+		small().change("web1", lose): {"web1 will start on h1, with all of its writes.", "h1"},
+		notBooted:                    {"web1 will start on h2, with all of its writes.", "h2"},
+		hostDown:                     {"sure that it is not running on h1", "h2"},
 	} {
 		x := open(c, desk, "#guest/web1")
 		x.click("#start")
@@ -207,7 +207,7 @@ func acceptsTheLossAgain(t *testing.T, open opener) {
 	x.click("#lose-writes")
 	c.do(func() { delete(c.dead, "h1") })
 	x.click("#do")
-	x.untilText("dialog .will", "web1 will boot on h1 from its most recent disks.")
+	x.untilText("dialog .will", "web1 will start on h1, with all of its writes.")
 	x.click("#do")
 	x.untilText("dialog .progress", "web1 is running on")
 	if given := c.orders(); given != "POST /v1/protections/web1/failover" {

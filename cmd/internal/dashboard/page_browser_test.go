@@ -94,6 +94,25 @@ func TestPage(t *testing.T) {
 		"only actions that can work":     seesPossibleActions,
 		"an obstacle appears late":       meetsALateObstacle,
 		"a plan rules a move out":        meetsARefusedMove,
+
+		"cut off from its replica":    countsAGuestCutOffFromItsReplica,
+		"a drain that moves nothing":  cannotDrainTheLastHosts,
+		"draining is not drained":     tellsDrainingFromDrained,
+		"old events of a guest":       findsOldEventsOfAGuest,
+		"unprotected on a dead host":  keepsTheUnprotectedGuestOfADeadHost,
+		"a guest ignores ACPI":        cancelsAnIgnoredRequest,
+		"a host has a faulty part":    seesFaultyParts,
+		"checks for the chosen mode":  checksTheChosenMode,
+		"unprotecting loses writes":   warnsOfLostWrites,
+		"the forecast is renewed":     renewsTheForecast,
+		"a lost connection is seen":   keepsTheLostConnectionInSight,
+		"the filter knows conditions": filtersByCondition,
+		"undrain an unreachable host": undrainsAnUnreachableHost,
+		"a late answer is dropped":    dropsALateAnswer,
+		"advice without a leader":     advisesNothingThatNeedsALeader,
+		"the total of a failover":     omitsTheWaitForAClient,
+		"what screen readers hear":    tellsScreenReadersTheCondition,
+		"move a stopped guest":        movesAStoppedGuest,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -137,13 +156,13 @@ func saysWhatIsWrong(_ *testing.T, open opener) {
 	about(core.ProbeFailed, "web2", "http://10.0.0.5 does not answer")
 	x.untilText("h1", "web2 is degraded: http://10.0.0.5 does not answer")
 	about(core.GoSolo, "cache", "no room")
-	x.untilText("h1", "cache has no replica and would not survive a host failure.")
+	x.untilText("h1", "cache is solo")
 	about(core.MarkLost, "web1", "both of its hosts have lost their power")
-	x.untilText("h1", "web1 is lost and not running.")
-	x.untilText(".findings", "cache has no replica")
+	x.untilText("h1", "web1 is down (lost). web1 is lost")
+	x.untilText(".findings", "cache is solo")
 	c.do(func() { c.dead["h1"], c.dead["h2"], c.dead["h3"] = true, true, true })
-	x.untilText(".findings", "The cluster has no leader, so failover is not possible.")
-	x.untilText(".rows li", "web2 host down")
+	x.untilText(".verdict", "the cluster has no leader")
+	x.untilText(".rows li", "web2 may be down (on an unreachable host)")
 }
 
 // strange lists names that a page could mistake for markup or code.
@@ -223,7 +242,7 @@ func isRefused(_ *testing.T, open opener) {
 }
 
 func stopsAndReboots(t *testing.T, open opener) {
-	for action, result := range map[string]string{"reboot": "web1 is rebooting.", "stop": "web1 is off."} {
+	for action, result := range map[string]string{"reboot": "web1 has rebooted.", "stop": "web1 has shut down."} {
 		c := small()
 		x := open(c, desk, "#guest/web1")
 		x.click("#" + action)
@@ -265,7 +284,7 @@ func protectsAndDrains(t *testing.T, open opener) {
 	x.click("#close")
 	x.do(chromedp.Evaluate[chromedp.Void](`location.hash = 'host/h1'`))
 	x.click("#drain")
-	x.untilText("dialog .will",
+	x.untilText("dialog .progress",
 		"2 guests will move: db1 to h3, web1 to h2. 2 replicas will leave the host: cache, new.")
 	x.untilText("dialog .progress", "db1 will get a new replica on h2.")
 	x.click("#do")

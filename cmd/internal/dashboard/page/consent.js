@@ -2,7 +2,7 @@
 
 import {order} from './api.js';
 import {h, say} from './dom.js';
-import {many, ours} from './words.js';
+import {listed, many, ours} from './words.js';
 
 const harmOf = (g) => ({no_replica: Boolean(g.no_replica && !g.stays), reboot: Boolean(g.reboot)});
 
@@ -13,6 +13,7 @@ function describe(g) {
     const later = g.reboot ? say`. Once it can leave, it will be rebooted: ${ours(g.reboot)}` : [];
     return {tone: 'warn', harmful, text: [...say`${g.domain} stays on ${g.from}: ${ours(g.stays)}`, ...later]};
   }
+  if (g.off) return {tone: 'good', text: say`${g.domain} stays off, and keeps two copies of its disks.`};
   const reboot = g.reboot ? say`${g.domain} will be rebooted: ${ours(g.reboot)}. ` : [];
   const bound = g.exposure_at_least ? 'at least' : 'about';
   const exposure = g.exposure_s ? ` It will have none for ${bound} ${g.exposure_s} s.` : '';
@@ -41,24 +42,42 @@ function condensed(lines) {
   ].filter(Boolean);
 }
 
+// overview counts the guests and the replicas that the plan of a drain takes off the host.
+function overview(plans, host) {
+  const leaving = plans.filter((g) => !g.stays);
+  const guests = leaving.filter((g) => g.from === host).map((g) => say`${g.domain} to ${g.to}`);
+  const replicas = leaving.filter((g) => g.from !== host).map((g) => say`${g.domain}`);
+  return [
+    plans.length === 0 && say`${host} has no guests or replicas to move.`,
+    guests.length > 0 && [many(guests.length, 'guest'), ' will move: ', ...listed(guests), '.'],
+    replicas.length > 0 && [many(replicas.length, 'replica'), ' will leave the host: ', ...listed(replicas), '.'],
+  ]
+    .filter(Boolean)
+    .map((text) => ({tone: 'quiet', text}));
+}
+
 // unplanned describes work without a plan.
 const unplanned = (error) => [
   {tone: 'warn', harmful: true, text: say`The effects cannot be predicted: ${error.message}`},
   {tone: 'quiet', text: 'A guest waits if it would be rebooted or left without a replica.'},
 ];
 
-// planned prepares a drain or a move. lines asks the leader for its plan, and describes that. request returns the body of the
+// planned prepares the drain or the move that workOf returns. lines asks the leader for its plan, and describes that. request returns the body of the
 // request, with the consent to the lines that were returned last.
-export function planned(work) {
+export function planned(workOf) {
   let plans = [];
   return {
     async lines() {
+      const work = workOf();
       plans = [];
       try {
         plans = await order('POST', '/v1/plan', work);
-        if (work.move && plans[0]?.stays)
+        const stuck = plans.length > 0 && plans.every((g) => g.stays);
+        if (stuck && work.move)
           return [{tone: 'bad', refused: true, text: say`${work.move} cannot move: ${ours(plans[0].stays)}`}];
-        return condensed(plans.flatMap((g) => [describe(g), ...brokenRules(g)]));
+        const lines = condensed(plans.flatMap((g) => [describe(g), ...brokenRules(g)]));
+        if (stuck) return [{tone: 'bad', refused: true, text: say`Nothing can leave ${work.drain} now.`}, ...lines];
+        return work.drain ? [...overview(plans, work.drain), ...lines] : lines;
       } catch (e) {
         return unplanned(e);
       }

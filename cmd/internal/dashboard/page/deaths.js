@@ -66,7 +66,7 @@ const inOrder = (a, b) => a.node.localeCompare(b.node, undefined, {numeric: true
 
 // living are those of the hosts that could die.
 const living = (deaths, nodes) =>
-  deaths.filter((d) => nodes.some((n) => n.name === d.node && !n.witness && n.state !== 'silent')).sort(inOrder);
+  deaths.filter((d) => nodes.some((n) => n.name === d.node && !n.witness && n.verdict.condition !== 'unreachable')).sort(inOrder);
 
 export function deathCards(deaths, nodes, heading) {
   return h(

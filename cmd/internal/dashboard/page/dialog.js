@@ -2,45 +2,51 @@
 
 import {h, patch} from './dom.js';
 import {shape} from './words.js';
-import {whyNoAction} from './obstacles.js';
 import {known, look, soon} from './store.js';
 
 const dialog = document.getElementById('order');
 
-// ask shows an order. plan says what it would do, as the cluster is now: {title, what, verb, stamp, no}; no is why it cannot be done. run does
-// it, and reports: say(tone, text) for each step. What takes longer to find out (more) is told when it is known.
+let latest = null; // the order that owns the dialog; late answers to any other are dropped
+
+const closed = (o) => o !== latest || !dialog.open;
+
+// ask shows an order. plan says what it would do, as the cluster is now: {title, what, verb, fields, stamp, no}; no is why it cannot be
+// done. plan is given a function that its fields call when a choice has changed. run does it, and reports: say(tone, text) for each step.
+// What takes longer to find out (more) is told when it is known.
 // An order does not begin before the operator has seen each line of more that is marked as harmful. A line that is marked as
-// refused withdraws the order.
+// refused disables the order.
 export async function ask(plan, run, more) {
-  const o = {plan, run, findOut: more, stage: 'asking', steps: [], shown: null, changed: false, more: null};
+  const o = {run, findOut: more, stage: 'asking', steps: [], shown: null, changed: false, more: null};
+  o.plan = () => plan(() => rethink(o));
+  latest = o;
   await look();
+  if (o !== latest) return;
   if (known.lost) o.steps = [refusal(known.lost.error)];
-  o.shown = known.status ? current(o) : {title: 'Cluster unreachable', what: []};
+  o.shown = known.status ? o.plan() : {title: 'Cluster unreachable', what: []};
   dialog.replaceChildren(); // A reused checkbox would stay ticked.
-  draw(o);
-  dialog.onclose = () => {
-    o.closed = !dialog.open;
-  }; // the last order's dialog may only now say that it is closed
+  render(o);
   dialog.showModal();
-  await showMore(o);
+  showMore(o);
 }
 
-// current returns the plan of an order, with the obstacles that all orders share. A lost connection is reported by the request itself.
-function current(o) {
-  const plan = o.plan();
-  return {...plan, no: (!known.lost && whyNoAction()) || plan.no};
+// rethink describes the order again after a choice has changed. It keeps the stamp, so go still reports a change of the cluster.
+function rethink(o) {
+  o.shown = {...o.plan(), stamp: o.shown.stamp};
+  draw(o);
+  showMore(o);
 }
 
 // showMore shows what takes longer to find out. o.pending is set until that is known.
 function showMore(o) {
-  if (!o.findOut || o.shown.no) return null;
+  if (!o.findOut || o.shown.no) return;
   o.more = {tone: 'busy', text: 'Checking requirements…'};
   draw(o);
-  o.pending = o.findOut().then((lines) => {
+  const pending = o.findOut().then((lines) => {
+    if (o.pending !== pending) return; // This is the answer for an earlier choice.
     Object.assign(o, {more: lines, pending: null});
     draw(o);
   });
-  return o.pending;
+  o.pending = pending;
 }
 
 const refusal = (e) => ({
@@ -53,14 +59,14 @@ async function go(o) {
   draw(o);
   if (o.pending) {
     await o.pending;
-    if (o.closed) return null;
+    if (closed(o)) return null;
     if ([o.more].flat().some((line) => line.harmful || line.refused)) {
       o.stage = 'asking';
       return draw(o);
     }
   }
   await look(); // somebody else may have given orders, or a host may have died
-  const now = current(o);
+  const now = o.plan();
   if (now.no || now.stamp !== o.shown.stamp) {
     Object.assign(o, {shown: now, changed: true, stage: 'asking'});
     draw(o);
@@ -75,7 +81,7 @@ async function go(o) {
     draw(o);
   };
   try {
-    await o.run(say, () => o.closed);
+    await o.run(say, () => closed(o));
     o.stage = 'done';
   } catch (e) {
     if (last() && last().tone === 'busy') last().tone = 'quiet';
@@ -88,11 +94,12 @@ async function go(o) {
 
 const step = (s) => h('li', null, shape(s.tone), h('span', null, s.text));
 
-function draw(o) {
-  if (o.closed) return;
+const draw = (o) => closed(o) || render(o);
+
+function render(o) {
   const {title, what, verb, no, fields} = o.shown;
   const asking = o.stage === 'asking';
-  const offered = asking && !no && verb && ![o.more].flat().some((line) => line?.refused);
+  const refused = asking && [o.more].flat().some((line) => line?.refused);
   const button = document.activeElement && document.activeElement.id;
   patch(
     dialog,
@@ -107,14 +114,14 @@ function draw(o) {
           }
         },
       },
-      h('h2', {id: 'order-title'}, title, asking && !no && '?'),
+      h('h2', {id: 'order-title'}, title, asking && !no && !refused && '?'),
       o.changed && h('p', {class: 'changed', role: 'alert'}, 'The cluster has changed. Review the updated plan:'),
       no
-        ? h('p', null, no)
+        ? h('p', null, h('bdi', null, no))
         : h(
             'ul',
             {class: 'will', id: 'order-what'},
-            what.filter(Boolean).map((text) => h('li', null, text)),
+            !refused && what.filter(Boolean).map((text) => h('li', null, text)),
           ),
       asking && !no && [fields, o.more && h('ul', {class: 'progress', role: 'status'}, [o.more].flat().map(step))],
       h('ol', {class: 'progress', role: 'status'}, o.steps.map(step)),
@@ -127,9 +134,9 @@ function draw(o) {
           {id: 'close', value: 'close', formnovalidate: true, class: asking || o.stage === 'doing' ? '' : 'main'},
           asking && !no ? 'Cancel' : 'Close',
         ),
-        offered && h('button', {id: 'do', class: 'main', value: 'do'}, verb),
+        asking && !no && verb && h('button', {id: 'do', class: !refused && 'main', value: 'do', disabled: refused}, verb),
       ),
     ),
   );
-  if (button === 'do' && !document.getElementById('do')) document.getElementById('close').focus();
+  if (button === 'do' && !document.querySelector('#do:enabled')) document.getElementById('close').focus();
 }

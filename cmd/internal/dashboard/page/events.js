@@ -80,10 +80,6 @@ const told = {
   'replica-mismatch': ['warn', (e) => say`The replica of ${guest(e)} on ${target(e)} did not match the guest's disks.`],
   'backup-failed': ['warn', (e) => say`The backup of ${guest(e)} failed.`],
   'backup-succeeded': ['good', (e) => say`The backup of ${guest(e)} succeeded.`],
-  released: ['warn', (e) => say`${guest(e)} ran on ${node(e)} without hamgr.`],
-  diverged: ['bad', (e) => say`Two copies of ${guest(e)} have diverged. An operator must choose one.`],
-  'copy-chosen': ['', (e) => say`An operator chose which copy of ${guest(e)} to keep.`],
-  'copy-switched': ['', (e) => say`Switching ${guest(e)} to the chosen copy.`],
   together: ['warn', (e) => say`${guest(e)} violates its anti-affinity rule.`],
   apart: ['good', (e) => say`${guest(e)} satisfies its anti-affinity rule again.`],
   degraded: ['warn', (e) => say`${guest(e)} is degraded.`],
@@ -101,6 +97,12 @@ const told = {
   'copy-switched': ['warn', (e) => say`${guest(e)} is switching from its copy on ${node(e)} to the chosen copy.`],
   'older-disks': ['warn', (e) => say`${guest(e)} is using outdated disks, or will at its next start.`],
   'newest-disks': ['good', (e) => say`${guest(e)} is using its most recent disks.`],
+  'copy-off': ['', (e) => say`Copying the stopped guest ${guest(e)} to ${target(e)}.`],
+  'copied-off': ['good', (e) => say`The stopped guest ${guest(e)} has a complete replica on ${target(e)}.`],
+  'move-off': ['', (e) => say`Moving the stopped guest ${guest(e)} from ${node(e)} to ${target(e)}.`],
+  'moved-off': ['', (e) => say`The stopped guest ${guest(e)} moved from ${node(e)} to ${target(e)}.`],
+  'copy-off-failed': ['warn', (e) => say`The stopped guest ${guest(e)} cannot be copied to ${target(e)}.`],
+  'copy-off-cancelled': ['', (e) => say`The copy of the stopped guest ${guest(e)} to ${target(e)} was cancelled.`],
   'host-booted': ['', (e) => say`${node(e)} rebooted, and ${guest(e)} is not running.`],
   drain: ['', (e) => say`Draining ${node(e)}.`],
   undrain: ['', (e) => say`${node(e)} is back in service.`],
@@ -145,6 +147,7 @@ function sentence(e) {
 const tone = (e) => (planned(e) ? '' : told[e.kind] && told[e.kind][0]);
 
 export function eventList(events, most) {
+  if (!events) return h('p', {class: 'none'}, events === undefined ? 'Loading…' : 'Events are not available.');
   if (events.length === 0) return h('p', {class: 'none'}, 'No events.');
   return h(
     'ol',
@@ -174,10 +177,10 @@ const types = {
   'hamgr.protection.mismatch': 'replica did not match the disks',
   'hamgr.guest.service': 'health probe is failing',
   'hamgr.guest.copy': 'a duplicate is running',
-  'hamgr.guest.diverged': 'diverged disks',
   'hamgr.guest.older-disks': 'outdated disks',
   'hamgr.guest.backup': 'backup failed or is overdue',
   'hamgr.guest.diverged': 'copies have diverged',
+  'hamgr.guest.single-copy': 'stopped, with only one copy',
   'hamgr.guest.waiting': 'down and waiting to start',
   'hamgr.cluster.quorum': 'the cluster has lost quorum',
   'hamgr.host.problem': 'host needs attention',

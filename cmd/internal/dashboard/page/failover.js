@@ -125,7 +125,7 @@ export function failoverPicture(f) {
         ),
       ),
     ),
-    h('p', {class: 'total'}, `Total: ${inMS(total)}`),
+    h('p', {class: 'total'}, `Total: ${inMS(f.total_ms || 0)}`),
     h('details', null, h('summary', null, 'Show as text'), h('pre', {tabindex: '0'}, text)),
     h('button', {type: 'button', class: 'small', onclick: (e) => copy(e, text)}, 'Copy as text'),
   );

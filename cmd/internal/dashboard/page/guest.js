@@ -7,12 +7,10 @@ import {charts} from './charts.js';
 import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
 import {guestsOf, oneGuest} from './picture.js';
-import {known, question} from './store.js';
-import {actionBar, isDown, whyHostIsDown, whyNoMove, whyNoProtect, whyNoStart, whyNoUnprotect} from './obstacles.js';
-import {canMove, canPower, canStart, moveGuest, powerGuest, protectGuest, startGuest, unprotectGuest} from './orders.js';
+import {eventsQuestion, findGuest as find, findHost, known, question} from './store.js';
+import {actionBar} from './actions.js';
+import {cancelPower, moveGuest, powerGuest, protectGuest, startAction, startGuest, unprotectGuest} from './orders.js';
 import {toGuest, toHost} from './routes.js';
-
-const find = (name) => known.status && known.status.protections.find((p) => p.domain === name);
 
 const limitsOf = (name) => (known.status.limits || []).filter((l) => (l.guests || []).includes(name));
 
@@ -23,11 +21,13 @@ export function guestQuestions(name) {
     const p = find(name);
     return p ? `${p.generation} ${p.phase} ${p.moving}` : 'none';
   };
-  // The next step also depends on the guest's faults, and on which hosts are down.
+  // The next step and the forecast also depend on the guest's faults, and on the state of every host.
   const situation = () => {
-    const faults = problems(known).filter((item) => item.guest === name && !item.advisory);
-    const down = known.status.nodes.filter((n) => isDown(n.name));
-    return [owner(), ...faults.map((item) => item.kind), ...down.map((n) => n.name), limitsOf(name).length].join(' ');
+    const {verdict, backup} = find(name) || {};
+    const faults = problems(known).filter((item) => item.guest === name && !item.advisory).map((item) => item.kind);
+    const hosts = known.status.nodes.map((n) => [n.name, n.verdict.text, n.manager]);
+    const limits = [limitsOf(name).length, known.status.shortages?.length];
+    return JSON.stringify([owner(), backup, verdict?.condition, verdict?.pending, faults, hosts, limits]);
   };
   return [
     // Hosts may have to try something before they can tell, so this is asked only when the guest's state is another.
@@ -35,6 +35,7 @@ export function guestQuestions(name) {
     question('failovers', () => get(guestPath(name) + '/failovers'), {stamp: owner}),
     question('tuning', () => (hasPauses(find(name)) ? get(`/v1/guests/${encodeURIComponent(name)}/tuning`) : null)),
     question('history', () => get('/v1/history?domain=' + encodeURIComponent(name))),
+    eventsQuestion('domain', name, (e) => e.domain === name),
   ];
 }
 
@@ -142,22 +143,26 @@ function explained(p) {
 
 function why(p) {
   const e = explained(p);
+  const {condition, why: reason, next: advice, pending} = p.verdict;
   const limits = limitsOf(p.domain);
-  const idle = p.phase === 'protected' && !p.moving && !p.waiting && limits.length === 0;
-  const next = e === undefined ? 'Loading…' : e && h('bdi', null, ours(e.next));
+  const warnings = problems(known).filter(
+    (item) => item.guest === p.domain && (item.degrades || item.advisory || item.kind === 'paused'),
+  );
+  const said = [...limits.map((l) => l.why), ...warnings.flatMap((item) => [item.cause, item.message])];
+  const step = e ? e.next : advice;
+  const next = e === undefined ? 'Loading…' : step && h('bdi', null, ours(step));
   return facts([
     ...limits.map((l) => [
       'At risk',
       h('bdi', null, `It would not survive a failure of ${l.nodes.join(' or ')}: ${ours(l.why)}`),
     ]),
-    ...problems(known)
-      .filter((item) => item.guest === p.domain && (item.degrades || item.advisory || item.kind === 'paused'))
-      .map((item) => [
-        item.kind === 'paused' ? 'Paused' : 'Warning',
-        [h('bdi', null, ours(item.kind === 'paused' ? item.message : item.cause)), item.advice && '. ', h('bdi', null, sentence(item.advice))],
-      ]),
-    ['Reason', (p.waiting || (p.phase !== 'protected' && p.reason)) && h('bdi', null, ours(p.waiting || p.reason))],
-    ['Next step', !idle && next],
+    ...warnings.map((item) => [
+      item.kind === 'paused' ? 'Paused' : 'Warning',
+      [h('bdi', null, ours(item.kind === 'paused' ? item.message : item.cause)), item.advice && '. ', h('bdi', null, sentence(item.advice))],
+    ]),
+    ['Reason', reason && !said.some((text) => text && reason.includes(text)) && h('bdi', null, ours(reason))],
+    ['Pending', pending && [`It was asked to ${pending} at `, when(p.power.time), '.']],
+    ['Next step', condition !== 'protected' && next],
   ]);
 }
 
@@ -174,16 +179,17 @@ function stories() {
   ];
 }
 
-function actions({name, p}) {
-  if (!p.phase) return [{id: 'protect', label: 'Protect…', main: true, run: () => protectGuest(name), no: whyNoProtect(p)}];
-  const power = (verb) =>
-    canPower(p) && {id: verb.toLowerCase(), label: verb + '…', run: () => powerGuest(name, verb), no: whyHostIsDown(p)};
+function actions({name, p, at}) {
+  if (!p.phase)
+    return [{id: 'protect', action: findHost(at)?.actions?.protect, label: 'Protect…', main: true, run: () => protectGuest(name)}];
+  const {move, reboot, stop, cancel, unprotect} = p.actions;
   return [
-    canStart(p) && {id: 'start', label: 'Start…', main: true, run: () => startGuest(name), no: whyNoStart(p)},
-    canMove(p) && {id: 'move', label: say`Move to ${p.backup}…`, run: () => moveGuest(name), no: whyNoMove(p)},
-    power('Reboot'),
-    power('Stop'),
-    {id: 'unprotect', label: 'Unprotect…', run: () => unprotectGuest(name), no: whyNoUnprotect(p)},
+    {id: 'start', action: startAction(p), label: 'Start…', main: true, run: () => startGuest(name)},
+    {id: 'move', action: move, label: move?.host ? say`Move to ${move.host}…` : 'Move…', run: () => moveGuest(name)},
+    {id: 'reboot', action: reboot, label: 'Reboot…', run: () => powerGuest(name, 'Reboot')},
+    {id: 'stop', action: stop, label: 'Stop…', run: () => powerGuest(name, 'Stop')},
+    {id: 'cancel', action: cancel, label: `Cancel ${p.verdict.pending}…`, run: () => cancelPower(name)},
+    {id: 'unprotect', action: unprotect, label: 'Unprotect…', run: () => unprotectGuest(name)},
   ];
 }
 
@@ -198,7 +204,7 @@ export function guestView(name) {
       known.view.failovers?.length > 0 && stories(),
     ];
   }
-  const {tone, word} = g.state;
+  const {tone, text, since} = g.verdict;
   return [
     h(
       'header',
@@ -208,12 +214,12 @@ export function guestView(name) {
         'p',
         {class: 'state ' + tone},
         shape(tone),
-        h('span', null, word, p && tone === 'good' && h('span', {class: 'since'}, ` for ${lasting(p.since)}`)),
+        h('span', null, h('span', {class: 'condition'}, text), since && h('span', {class: 'since'}, ` for ${lasting(since)}`)),
       ),
       actionBar(actions(g)),
     ),
     oneGuest(g, known.status.nodes),
-    p ? why(p) : h('p', null, 'This guest will stop if its host fails.'),
+    p ? why(p) : h('p', null, h('bdi', null, sentence(g.verdict.why) || 'This guest will stop if its host fails.')),
     h(
       'div',
       {class: 'columns'},
@@ -238,15 +244,7 @@ export function guestView(name) {
         'div',
         null,
         p && h('section', {class: 'card'}, h('h2', null, 'Last hour'), charts(known.view.history)),
-        h(
-          'section',
-          {class: 'card'},
-          h('h2', null, 'Events'),
-          eventList(
-            known.events.filter((e) => e.domain === name),
-            50,
-          ),
-        ),
+        h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.view.events, 50)),
       ),
     ),
   ];

@@ -2,22 +2,24 @@
 
 import {get} from './api.js';
 import {h, say} from './dom.js';
-import {bytes, downFirst, hostState, many, shape} from './words.js';
-import {actionBar} from './obstacles.js';
+import {bytes, downFirst, many, ours, sentence, shape} from './words.js';
+import {actionBar} from './actions.js';
 import {drainHost, undrainHost} from './orders.js';
 import {eventList} from './events.js';
 import {fateList, summary} from './deaths.js';
 import {guestsOf} from './picture.js';
-import {known, question} from './store.js';
+import {eventsQuestion, findHost, known, question} from './store.js';
 import {toGuest} from './routes.js';
 
 const shown = 60; // names
 
-export const hostQuestions = () => [question('deaths', () => get('/v1/if-dead', 20000), {dear: true})];
+export const hostDeaths = question('deaths', () => get('/v1/if-dead', 20000), {dear: true});
+
+export const hostQuestions = (name) => [hostDeaths, eventsQuestion('node', name, (e) => e.node === name || e.target === name)];
 
 function names(guests) {
   const item = (g) =>
-    h('li', {key: g.name}, shape(g.state.tone), toGuest(g.name), h('span', {class: 'word'}, ' ', g.state.word));
+    h('li', {key: g.name}, shape(g.verdict.tone), toGuest(g.name), h('span', {class: 'word'}, ' ', g.verdict.text));
   const sorted = guests.toSorted(downFirst);
   return [
     h('ul', {class: 'names even'}, sorted.slice(0, shown).map(item)),
@@ -33,19 +35,40 @@ function names(guests) {
 
 const room = (total, free) => (total ? `${bytes(free)} free of ${bytes(total)}` : 'unknown');
 
+const fact = (what, value) => h('div', null, h('dt', null, what), h('dd', null, value));
+
+const mostLines = 8;
+
+// attention shows a host's faults, and what its drain still waits for.
+function attention({verdict: {why, faults, left, next}, stays}) {
+  const lines = (what, texts = []) =>
+    texts.length > 0 &&
+    fact(what, [
+      texts.slice(0, mostLines).map((text) => h('p', null, h('bdi', null, ours(text)))),
+      texts.length > mostLines && h('p', {class: 'none'}, `and ${texts.length - mostLines} more`),
+    ]);
+  const rows = [
+    lines('Reason', [why].filter((text) => text && !faults?.includes(text) && !stays?.includes(text))),
+    lines('Faults', faults),
+    lines('Remaining', left),
+    lines('Cannot move', stays),
+    lines('Next step', next && [sentence(next)]),
+  ];
+  return rows.some(Boolean) && h('dl', {class: 'facts', id: 'attention', key: 'attention'}, rows);
+}
+
 export function hostView(name) {
-  const n = known.status.nodes.find((x) => x.name === name);
+  const n = findHost(name);
   if (!n)
     return [
       h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)),
       h('p', null, 'The cluster has no host with this name.'),
     ];
-  const state = hostState(n);
+  const {tone, text, condition} = n.verdict;
   const guests = guestsOf(known);
   const here = guests.filter((g) => g.at === name);
   const replicas = guests.filter((g) => g.p.backup === name);
   const death = ((known.status.leader && known.view.deaths) || []).find((d) => d.node === name);
-  const fact = (what, value) => h('div', null, h('dt', null, what), h('dd', null, value));
   return [
     h(
       'header',
@@ -53,16 +76,16 @@ export function hostView(name) {
       h('h1', {id: 'title', tabindex: '-1'}, h('bdi', null, name)),
       h(
         'p',
-        {class: 'state ' + state.tone},
-        shape(state.tone),
-        h('span', null, state.word, n.leader && ', leader', !n.leader && n.manager && ', manager'),
+        {class: 'state ' + tone},
+        shape(tone),
+        h('span', null, h('span', {class: 'condition'}, text), n.leader && ', leader', !n.leader && n.manager && ', manager'),
       ),
       actionBar([
-        n.drained || n.leaving
-          ? {id: 'undrain', label: 'Undrain…', run: () => undrainHost(name)}
-          : !n.witness && {id: 'drain', label: 'Drain…', run: () => drainHost(name)},
+        {id: 'drain', action: n.actions?.drain, label: 'Drain…', run: () => drainHost(name)},
+        {id: 'undrain', action: n.actions?.undrain, label: 'Undrain…', run: () => undrainHost(name)},
       ]),
     ),
+    attention(n),
     h(
       'dl',
       {class: 'facts beside'},
@@ -97,7 +120,7 @@ export function hostView(name) {
       h(
         'div',
         null,
-        n.state !== 'silent' &&
+        condition !== 'unreachable' &&
           h(
             'section',
             {class: 'card death'},
@@ -110,15 +133,7 @@ export function hostView(name) {
                   known.view.deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.',
                 ),
           ),
-        h(
-          'section',
-          {class: 'card'},
-          h('h2', null, 'Events'),
-          eventList(
-            known.events.filter((e) => e.node === name || e.target === name),
-            30,
-          ),
-        ),
+        h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.view.events, 30)),
       ),
     ),
   ];

@@ -6,17 +6,19 @@
 //   verdict.js  is all well?              picture.js  hosts and guests; rows.js draws those in sight
 //   charts.js   the last hour             events.js   events and alarms
 //   deaths.js   if a host died            guest.js, failover.js, host.js  one of them
-//   orders.js   what may be ordered, in the dialog of dialog.js; obstacles.js says why an action cannot work
+//   orders.js   what may be ordered, in the dialog of dialog.js; actions.js has the buttons
+//
+// The page judges nothing. Conditions, counts, next steps and possible actions all come from the API.
 
 import {get} from './api.js';
 import {h, patch, say} from './dom.js';
 import {alarmList, eventList} from './events.js';
-import {at, problems} from './words.js';
+import {at} from './words.js';
 import {charts, slowest} from './charts.js';
 import {deathCards, deathView, networkCard} from './deaths.js';
 import {guestQuestions, guestView} from './guest.js';
 import {here} from './routes.js';
-import {hostQuestions, hostView} from './host.js';
+import {hostDeaths, hostQuestions, hostView} from './host.js';
 import {known, question, show, soon, start} from './store.js';
 import {isSmall, picture} from './picture.js';
 import {verdict} from './verdict.js';
@@ -105,7 +107,7 @@ const views = {
   },
   'if-dead': {
     name: 'Failure impact',
-    questions: () => [...hostQuestions(), networkImpact],
+    questions: () => [hostDeaths, networkImpact],
     draw: () => [
       heading('Failure impact'),
       h('p', {class: 'lead'}, 'What would happen to the protected guests if a host or the network failed now.'),
@@ -149,9 +151,9 @@ function draw() {
   connection();
   const {view, name} = here();
   const v = Object.hasOwn(views, view) ? views[view] : views[''];
+  if (known.lost) document.title = 'Cluster unreachable (!) – hamgr';
   if (!known.status) return known.lost && patch(main);
-  if (!document.querySelector('dialog[open]'))
-    document.title = (name || v.name) + (problems(known).every((item) => item.advisory) ? '' : ' (!)') + ' – hamgr';
+  if (!known.lost) document.title = (name || v.name) + (known.status.summary.healthy ? '' : ' (!)') + ' – hamgr';
   patch(main, h('div', {key: location.hash, class: 'view of-' + (view || 'all')}, v.draw(name)));
   if (v.then) v.then();
 }

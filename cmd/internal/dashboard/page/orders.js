@@ -2,20 +2,23 @@
 
 import {get, guestPath, hostPath, order, pause, Refusal} from './api.js';
 import {h, say} from './dom.js';
-import {at, many, ours} from './words.js';
+import {listed, many, ours, sentence} from './words.js';
 import {planned} from './consent.js';
 import {ask} from './dialog.js';
-import * as obstacles from './obstacles.js';
+import {whyNot} from './actions.js';
 import {guestsOf} from './picture.js';
-import {known, look} from './store.js';
+import {findGuest as find, findHost, known, look} from './store.js';
 
 const waitEach = 20; // s, for which one request stays open until there is something new
 const patience = 30000; // ms, for which hamgr may not answer while an order is followed
 
-const find = (name) => known.status.protections.find((p) => p.domain === name);
 const stampOf = (p) => (p ? [p.generation, p.phase, p.primary, p.backup, p.moving].join(' ') : 'none');
 
+// warningOf returns what the API wants the operator to know before an action.
+const warningOf = (action) => action?.warning && h('bdi', null, ours(sentence(action.warning)));
+
 function connections(p) {
+  if (p.phase === 'off') return 'It stays off, and no data is lost.';
   if (p.mode === 'restart') return 'No data is lost.';
   if (p.own_networks)
     return say`No data is lost, but connections through the host-local libvirt network ${p.own_networks} will be dropped.`;
@@ -67,28 +70,34 @@ async function untilProtected(name, tell, closed) {
   });
 }
 
-export const canMove = (p) => p?.phase === 'protected' && !p.moving;
+// moveStopped moves a guest that is off. It has its own route, because a failover would start the guest.
+async function moveStopped(name, to, tell, closed) {
+  tell('busy', say`Copying ${name} to ${to}…`);
+  const began = await order('POST', guestPath(name) + '/move?home', {to});
+  await each(guestPath(name), closed, (p) => {
+    if (p.generation < began.generation) return false; // This host may lag behind.
+    if (p.primary === to) tell('good', say`${name} is now on ${to}.`, true);
+    else if (!p.transfer?.move) throw new Refusal({message: `${name} stays on ${p.primary}.`, advice: 'See its events for the reason.'});
+    else if (p.transfer.problem) tell('busy', say`Retrying the copy of ${name} to ${to}: ${ours(p.transfer.problem)}`, true);
+    return p.primary === to;
+  });
+}
 
 export function moveGuest(name) {
-  const work = planned({move: name});
+  const work = planned(() => ({move: name, to: find(name)?.actions.move?.host}));
   const plan = () => {
     const p = find(name);
-    if (!canMove(p))
-      return {
-        title: say`Move ${name}`,
-        what: [],
-        stamp: stampOf(p),
-        no: p?.moving ? 'The guest is already being moved.' : 'The guest cannot be moved until it has a complete replica.',
-      };
+    const move = p?.actions.move;
+    if (!move?.possible) return {title: say`Move ${name}`, no: whyNot(move)};
     return {
-      title: say`Move ${name} to ${p.backup}`,
-      stamp: stampOf(p),
-      no: obstacles.whyNoMove(p),
+      title: say`Move ${name} to ${move.host}`,
+      stamp: stampOf(p) + move.host,
       verb: 'Move guest',
-      what: [say`${name} will move from ${p.primary} to ${p.backup}.`, connections(p)],
+      what: [say`${name} will move from ${p.primary} to ${move.host}.`, connections(p), warningOf(move)],
     };
   };
   const run = async (tell, closed) => {
+    if (find(name).phase === 'off') return moveStopped(name, find(name).actions.move.host, tell, closed);
     const from = find(name).primary;
     tell('busy', say`Moving ${name} off ${from}…`);
     await order('POST', guestPath(name) + '/failover?home', work.request());
@@ -123,7 +132,28 @@ export function moveGuest(name) {
   ask(plan, run, work.lines);
 }
 
-export const canPower = (p) => ['solo', 'syncing', 'protected'].includes(p?.phase) && !p.moving && !p.function;
+const withdraw = (name) => order('DELETE', guestPath(name) + '/power');
+
+// followPower waits for the outcome of a request to stop or reboot a guest, which its operating system may ignore.
+async function followPower(name, request, verb, tell, closed) {
+  const asked = say`${name} was asked to ${verb}.`;
+  if (!request) return tell('quiet', [asked, ' The cluster cannot report the outcome.']);
+  const cancel = () => withdraw(name).catch((e) => tell('bad', e.message));
+  const button = h('button', {type: 'button', id: 'withdraw', class: 'small', onclick: cancel}, 'Cancel the request');
+  tell('busy', [asked, ' Waiting for it to respond… ', button]);
+  const end = (tone, text) => {
+    tell(tone, text, true);
+    return true;
+  };
+  return each(guestPath(name), closed, (p) => {
+    if (p.phase === 'lost') return end('bad', say`${name} is lost: ${ours(p.reason || '')}`);
+    if (!p.power || new Date(p.power.time) < new Date(request.time)) return false; // This host may lag behind.
+    if (p.power.time !== request.time) return end('warn', 'A later request has replaced this one.');
+    if (p.power.abandoned) return end('warn', say`The request was abandoned: ${ours(p.power.abandoned)}`);
+    if (!p.power.done) return false;
+    return end('good', request.reboot ? say`${name} has rebooted.` : say`${name} has shut down.`);
+  });
+}
 
 // powerGuest stops or reboots a guest. verb is Stop or Reboot.
 export function powerGuest(name, verb) {
@@ -132,12 +162,12 @@ export function powerGuest(name, verb) {
   const plan = () => {
     const p = find(name);
     const title = [verb, ...say` ${name}`];
-    if (!canPower(p)) return {title, what: [], stamp: stampOf(p), no: 'The guest is not running, or is being moved.'};
+    const no = whyNot(p?.actions[verb.toLowerCase()]);
+    if (no) return {title, no};
     const box = h('input', {type: 'checkbox', id: 'force', checked: force, onchange: (e) => (force = e.target.checked)});
     return {
       title,
       stamp: p.primary,
-      no: obstacles.whyHostIsDown(p),
       verb: `${verb} guest`,
       fields: h('label', null, box, ' Force it, and lose any unsaved data'),
       what: stop
@@ -146,37 +176,33 @@ export function powerGuest(name, verb) {
     };
   };
   ask(plan, async (tell, closed) => {
-    await order('POST', `${guestPath(name)}/${verb.toLowerCase()}`, {force});
-    if (!stop) return tell('good', say`${name} is rebooting.`);
-    tell('busy', say`Waiting for ${name} to shut down…`);
-    await each(guestPath(name), closed, (p) => {
-      if (p.phase === 'lost') throw new Refusal({message: `${name} is lost: ${ours(p.reason || '')}`});
-      if (p.phase === 'off') tell('good', say`${name} is off.`, true);
-      return p.phase === 'off';
-    });
+    const p = await order('POST', `${guestPath(name)}/${verb.toLowerCase()}`, {force});
+    if (stop && p.phase === 'off') return tell('good', say`${name} has shut down.`);
+    return followPower(name, p.power, stop ? 'shut down' : 'reboot', tell, closed);
   });
 }
 
-export const canStart = (p) => Boolean(p) && (['off', 'lost'].includes(p.phase) || p.wait?.code === 'dependency');
-
-// staleCopy returns the warning about booting a guest from a copy that lacks its last writes.
-function staleCopy(p) {
-  const {node, of, unclean} = p.spare;
-  return [
-    say` Boot from the stale copy on ${node}, and lose all writes after ${at(of)}. `,
-    unclean && 'That copy is not crash-consistent, so its file systems and databases may be corrupt. ',
-    say`${p.primary} must be powered off.`,
-  ];
+// cancelPower withdraws a pending stop or reboot.
+export function cancelPower(name) {
+  const plan = () => {
+    const p = find(name);
+    const no = whyNot(p?.actions.cancel);
+    if (no) return {title: say`Cancel the request for ${name}`, no};
+    return {
+      title: say`Cancel the ${p.verdict.pending} of ${name}`,
+      stamp: p.power.time,
+      verb: 'Withdraw request',
+      what: [say`${name} will no longer be asked to ${p.verdict.pending}.`, 'A shutdown that has already begun continues.'],
+    };
+  };
+  ask(plan, async (tell) => {
+    await withdraw(name);
+    tell('good', 'The request is no longer pending.');
+  });
 }
 
-// whereItStarts says what a start without the loss of writes would do, if that is possible. host would boot the guest.
-function whereItStarts(p, host) {
-  if (p.wait?.code === 'dependency' && (host || !['off', 'lost'].includes(p.phase)))
-    return say`${p.domain} will start without waiting for ${p.wait.for}.`;
-  if (!host) return null;
-  if (!obstacles.isDown(p.primary)) return say`${p.domain} will boot on ${host} from its most recent disks.`;
-  return say`${p.primary} is unreachable, so ${p.domain} will boot on ${host}. Make sure that it is not running on ${p.primary}.`;
-}
+// startAction returns the action behind the Start button, which also offers the boot from a stale copy.
+export const startAction = ({actions: {start, start_stale: stale}}) => (stale?.possible ? stale : start || stale);
 
 // startGuest starts a guest that is off, lost or waiting for another one. It has the warnings of hamgr start.
 export function startGuest(name) {
@@ -185,21 +211,23 @@ export function startGuest(name) {
   const plan = () => {
     const p = find(name);
     const title = say`Start ${name}`;
-    if (!canStart(p)) return {title, what: [], stamp: stampOf(p), no: 'The guest is not off or lost.'};
-    const options = obstacles.startOptions(p);
-    const [where, stale] = [whereItStarts(p, options.host), options.stale && staleCopy(p)];
-    const stamp = [stampOf(p), obstacles.isDown(p.primary), JSON.stringify([options, p.spare])].join();
+    const no = whyNot(p && startAction(p));
+    if (no) return {title, no};
+    const {start, start_stale: stale} = p.actions;
+    const stamp = JSON.stringify([stampOf(p), start?.possible, start?.host, start?.warning, stale]);
     if (stamp !== shown) [shown, loseWrites] = [stamp, false]; // The host with the newest disks may be back.
-    if (!where && !stale) return {title, what: [], stamp, no: obstacles.whyNoStart(p)};
     const box = h('input', {
       type: 'checkbox',
       id: 'lose-writes',
-      required: !where,
+      required: !start?.possible,
       checked: loseWrites,
       onchange: (e) => (loseWrites = e.target.checked),
     });
-    const what = [where || obstacles.whyNoCurrentDisks(p)];
-    return {title, stamp, verb: 'Start guest', what, fields: stale && h('label', null, box, stale)};
+    const what = start?.possible
+      ? [start.host && say`${name} will start on ${start.host}, with all of its writes.`, warningOf(start)]
+      : [start && h('bdi', null, whyNot(start))];
+    const fields = stale?.possible && h('label', null, box, ' Accept the loss: ', warningOf(stale));
+    return {title, stamp, verb: 'Start guest', what, fields};
   };
   ask(plan, async (tell, closed) => {
     const began = await order('POST', guestPath(name) + '/failover', {lose_newer_writes: loseWrites});
@@ -216,20 +244,23 @@ export function startGuest(name) {
 export function unprotectGuest(name) {
   const plan = () => {
     const p = find(name);
-    if (!p) return {title: say`Unprotect ${name}`, what: [], stamp: 'none', no: 'The guest is not protected.'};
+    const title = say`Unprotect ${name}`;
+    const action = p?.actions.unprotect;
+    if (!action?.possible) return {title, no: whyNot(action)};
     const effect = {
-      lost: say`${name} is lost, and hamgr will stop trying to recover it.`,
+      down: say`hamgr will stop trying to recover ${name}.`,
+      'may-be-down': say`${name} may be down, and hamgr will not recover it.`,
       off: say`${name} is off and will not be protected when it starts.`,
-    };
+    }[p.verdict.condition];
     return {
-      title: say`Unprotect ${name}`,
-      stamp: stampOf(p),
-      no: obstacles.whyNoUnprotect(p),
+      title,
+      stamp: stampOf(p) + action.warning,
       verb: 'Unprotect',
       what: [
-        effect[p.phase] || say`${name} will keep running on ${p.primary}.`,
+        action.warning && h('strong', null, warningOf(action)),
+        effect || say`${name} will keep running on ${p.primary}.`,
         p.backup && say`Its replica on ${p.backup} will be deleted.`,
-        say`It will stop if ${p.primary} fails.`,
+        !effect && say`It will stop if ${p.primary} fails.`,
         p.shared_disks &&
           !p.copy_shared &&
           say`Its writes to ${p.shared_disks} will be merged into the shared images. Keep ${p.primary} running until that is done.`,
@@ -255,6 +286,7 @@ function riskLine(row) {
   const box = h('input', {
     type: 'checkbox',
     id: 'accept-' + code,
+    required: true,
     checked: chosen.accept.has(code),
     onchange: (e) => (e.target.checked ? chosen.accept.add(code) : chosen.accept.delete(code)),
   });
@@ -283,9 +315,12 @@ async function requestProtection(name) {
   }
 }
 
-function protectFields(hosts) {
+// protectFields returns the choices of the dialog. changed is called after each, because the checks depend on them.
+function protectFields(hosts, changed) {
   const pick = (field) => (e) => {
     chosen[field] = e.target.value;
+    chosen.accept.clear();
+    changed();
   };
   const option =
     (field) =>
@@ -326,26 +361,24 @@ function protectFields(hosts) {
 
 export function protectGuest(name) {
   Object.assign(chosen, {backup: '', mode: '', overlay: '', accept: new Set()});
-  const plan = () => {
+  const plan = (changed) => {
     const g = (known.guests || []).find((x) => x.domain === name);
-    const p = find(name);
-    if (p || !g)
-      return {
-        title: say`Protect ${name}`,
-        what: [],
-        stamp: stampOf(p),
-        no: p ? 'The guest is already protected.' : 'The guest is not running.',
-      };
+    const title = say`Protect ${name}`;
+    const action = !find(name) && g && findHost(g.node)?.actions?.protect;
+    if (!action?.possible) return {title, no: whyNot(action)};
     return {
-      title: say`Protect ${name}`,
+      title,
       stamp: g.node,
-      no: obstacles.whyNoProtect({primary: g.node}),
       verb: 'Protect',
-      fields: protectFields(obstacles.backupHosts(g.node)),
+      fields: protectFields(action.hosts || [], changed),
       what: [
         say`${name} will keep running on ${g.node}.`,
-        'hamgr will continuously replicate it to a backup host.',
-        'Its network latency will increase, because outgoing packets wait for the backup host.',
+        ...(chosen.mode === 'restart'
+          ? ['hamgr will continuously replicate its disks to a backup host.', 'After a host failure, it will reboot there.']
+          : [
+              'hamgr will continuously replicate it to a backup host.',
+              'Its network latency will increase, because outgoing packets wait for the backup host.',
+            ]),
       ],
     };
   };
@@ -362,14 +395,16 @@ export function protectGuest(name) {
   );
 }
 
-// checked says what keeps a guest from being protected, and what would make it slow.
+// checked says what keeps a guest from being protected as chosen, and what would make it slow.
 async function checked(name) {
   try {
-    const all = await get('/v1/check?domain=' + encodeURIComponent(name), agentPatience);
+    const options = (chosen.mode && '&mode=' + chosen.mode) + (chosen.overlay && '&overlay');
+    const all = await get('/v1/check?domain=' + encodeURIComponent(name) + options, agentPatience);
     const rows = all.filter((r) => !r.ok || r.advice);
     if (rows.length === 0) return {tone: 'good', text: 'All checks passed.'};
     const line = (r) => ({
       tone: r.ok ? 'warn' : 'bad',
+      refused: !r.ok,
       text: [h('bdi', null, ours(r.detail || r.name)), r.advice && h('bdi', {class: 'advice'}, ours(r.advice))],
     });
     return rows.map((r) => (!r.ok && r.name.startsWith(riskRow) ? riskLine(r) : line(r)));
@@ -410,13 +445,6 @@ async function firstCopy(began, tell, closed) {
   if (next) await firstCopy(next, tell, closed);
 }
 
-const listed = (guests) =>
-  guests
-    .slice(0, 8)
-    .flatMap((text, i) => [i > 0 && ', ', ...text])
-    .concat(guests.length > 8 && ` and ${guests.length - 8} more`)
-    .filter(Boolean);
-
 const backupGrace = 15000; // ms for the cluster to choose a new backup host
 
 // untilReplicated follows the guests that a drain has affected, until they are protected or no host takes their replicas.
@@ -438,41 +466,19 @@ async function untilReplicated(names, tell, closed) {
 }
 
 export function drainHost(name) {
-  const work = planned({drain: name});
+  const work = planned(() => ({drain: name}));
   const plan = () => {
-    const n = known.status.nodes.find((x) => x.name === name);
-    if (!n || n.drained)
-      return {title: say`Drain ${name}`, what: [], stamp: 'drained', no: 'The host is already drained.'};
-    const here = guestsOf(known).filter((g) => g.at === name);
-    const ready = here.filter((g) => g.p.phase === 'protected');
-    const later = here.filter((g) => g.p.phase && !['protected', 'lost', 'off'].includes(g.p.phase));
-    const stay = here.filter((g) => !g.p.phase);
-    const replicas = known.status.protections.filter((p) => p.backup === name);
-    const nothing = !ready.length && !later.length && !replicas.length;
+    const title = say`Drain ${name}`;
+    const action = findHost(name)?.actions?.drain;
+    if (!action?.possible) return {title, no: whyNot(action)};
+    const stay = guestsOf(known).filter((g) => g.at === name && !g.p.phase);
+    const affected = known.status.protections.filter((p) => [p.primary, p.backup].includes(name));
     return {
-      title: say`Drain ${name}`,
+      title,
       verb: 'Drain host',
-      stamp: [...ready, ...later].map((g) => g.name + stampOf(g.p)).join() + replicas.length,
+      stamp: affected.map((p) => p.domain + stampOf(p)).join(),
       what: [
-        nothing && say`${name} has no running guests or replicas to move.`,
-        ready.length > 0 && [
-          many(ready.length, 'guest'),
-          ' will move: ',
-          ...listed(ready.map((g) => say`${g.name} to ${g.p.backup}`)),
-          '.',
-        ],
-        later.length > 0 && [
-          many(later.length, 'guest'),
-          ' will move when a replica is complete: ',
-          ...listed(later.map((g) => say`${g.name}`)),
-          '.',
-        ],
-        replicas.length > 0 && [
-          many(replicas.length, 'replica'),
-          ' will leave the host: ',
-          ...listed(replicas.map((p) => say`${p.domain}`)),
-          '.',
-        ],
+        warningOf(action),
         stay.length > 0 && [
           many(stay.length, 'unprotected guest'),
           ' will stay on the host: ',
@@ -506,22 +512,21 @@ export function drainHost(name) {
 }
 
 export function undrainHost(name) {
-  const plan = () => {
-    const n = known.status.nodes.find((x) => x.name === name);
-    if (!n || (!n.drained && !n.leaving))
-      return {title: say`Undrain ${name}`, what: [], stamp: 'used', no: 'The host is already in service.'};
-    return {
-      title: say`Undrain ${name}`,
-      verb: 'Undrain host',
-      stamp: 'drained',
-      what: [
-        say`${name} will accept guests and replicas again.`,
-        'Guests do not move back automatically. Run hamgr balance to move them.',
-      ],
-    };
-  };
+  const action = () => findHost(name)?.actions?.undrain;
+  const plan = () => ({
+    title: say`Undrain ${name}`,
+    no: whyNot(action()),
+    verb: 'Undrain host',
+    stamp: action()?.warning,
+    what: [
+      warningOf(action()) || say`${name} will accept guests and replicas again.`,
+      'Guests do not move back automatically. Run hamgr balance to move them.',
+    ],
+  });
   ask(plan, async (tell) => {
+    const warning = warningOf(action());
     await order('POST', hostPath(name) + '/undrain');
-    tell('good', say`${name} is back in service.`);
+    if (warning) tell('warn', [say`${name} is no longer drained. `, warning]);
+    else tell('good', say`${name} is back in service.`);
   });
 }

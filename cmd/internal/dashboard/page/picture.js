@@ -2,14 +2,15 @@
 // If the columns do not fit, the hosts are a table, and each row names its two hosts.
 
 import {h, patch, plain, say} from './dom.js';
-import {bytes, downFirst, guestState, hostState, inOrder, many, modes, ms, problems, shape} from './words.js';
+import {bytes, conditionWords, downFirst, downRank, inOrder, many, modes, ms, shape} from './words.js';
 import {fit, guestLink, hostLink, some, toHost} from './routes.js';
 import {Rows} from './rows.js';
 
 const few = 24; // guests up to which rows are large, and nobody needs to search
 const narrowest = 62; // px of a column that has room for a word
 const narrowestWithWords = 96; // the same where its figures have their names there, too
-const stateWidth = 164; // px between a guest's name and the columns, as in page.css
+const narrowestState = 164; // px between a guest's name and the columns
+const stateMargin = 33; // px around the text in that space
 const hostMargin = 38; // px around a host's name in its column
 const tableRows = {wide: 12, narrow: 3}; // more hosts than these are folded away, so that the guests stay in sight
 
@@ -22,24 +23,13 @@ const rows = new Rows((top) => {
 });
 let redraw = () => {};
 
-// guestsOf returns the protected guests and the unprotected ones that are running.
+// guestsOf returns the protected guests and the unprotected ones that are running, each with the API's verdict.
 export function guestsOf(known) {
-  const {status} = known;
-  const items = problems(known);
-  const guestsWith = (matches) => new Set(items.filter(matches).map((item) => item.guest));
-  const cluster = {
-    unreachable: new Set(status.nodes.filter((n) => n.state === 'silent').map((n) => n.name)),
-    atRisk: new Set((status.limits || []).flatMap((l) => l.guests || [])),
-    paused: guestsWith((item) => item.kind === 'paused'),
-    degraded: guestsWith((item) => item.degrades),
-    startFailed: guestsWith((item) => item.kind === 'start-failed'),
-    stale: !status.leader || Boolean(status.stale),
-  };
-  const guests = status.protections.map((p) => ({name: p.domain, p, at: p.primary, state: guestState(p, cluster)}));
+  const guests = known.status.protections.map((p) => ({name: p.domain, p, at: p.primary, verdict: p.verdict}));
   const there = new Set(guests.map((g) => g.name));
   for (const g of known.guests || []) {
     if (g.running && !g.protected && !there.has(g.domain))
-      guests.push({name: g.domain, p: {domain: g.domain, primary: g.node}, at: g.node, state: guestState({})});
+      guests.push({name: g.domain, p: {domain: g.domain, primary: g.node}, at: g.node, verdict: g.verdict});
   }
   return guests;
 }
@@ -52,18 +42,18 @@ const urgency = {bad: 0, warn: 1, busy: 2, good: 3, quiet: 4};
 const byName = (a, b) => inOrder(a.name, b.name);
 
 const groupings = {
-  state: ['by state', (g) => [urgency[g.state.tone] - (g.state.down ? 10 : 0), g.state.word.replace(/ \d+%$/, '')]],
+  state: ['by state', (g) => [urgency[g.verdict.tone], conditionWords(g.verdict.condition)]],
   host: ['by host', (g) => [0, 'on ' + plain(g.at)]],
   replica: [
     'by backup host',
     (g) => [g.p.backup ? 1 : 0, g.p.backup ? 'replica on ' + plain(g.p.backup) : 'no replica'],
   ],
-  name: ['by name', () => null],
+  name: ['by name'],
 };
 
 function grouped(guests, by) {
   const of = groupings[by][1];
-  if (!of(guests[0] || {state: {tone: 'good', word: ''}, p: {}})) return [{guests: guests.toSorted(downFirst)}];
+  if (by === 'name') return [{guests: guests.toSorted(downFirst)}];
   const groups = new Map();
   for (const g of guests) {
     const [rank, title] = of(g);
@@ -71,8 +61,8 @@ function grouped(guests, by) {
     groups.get(title).guests.push(g);
   }
   for (const group of groups.values()) group.guests.sort(downFirst);
-  const anyDown = (group) => Boolean(group.guests[0].state.down);
-  return [...groups.values()].sort((a, b) => anyDown(b) - anyDown(a) || a.rank - b.rank || inOrder(a.title, b.title));
+  const worst = (group) => downRank(group.guests[0]);
+  return [...groups.values()].sort((a, b) => worst(a) - worst(b) || a.rank - b.rank || inOrder(a.title, b.title));
 }
 
 const ruler = new OffscreenCanvas(1, 1).getContext('2d');
@@ -85,10 +75,14 @@ function widest(names, size) {
   return Math.ceil(candidates.reduce((most, name) => Math.max(most, ruler.measureText(name).width), 0)) + 2;
 }
 
+// matches applies the filter. A word may be any part of a name, but only the beginning of a word of the condition, so
+// that "protected" does not find the unprotected guests.
 function matches(g, text) {
-  const words = text.toLowerCase().split(/\s+/).filter(Boolean);
-  const all = `${g.name} ${g.at} ${g.p.backup || ''} ${g.state.word} ${g.p.mode || ''}`.toLowerCase();
-  return words.every((w) => all.includes(w));
+  const {text: shown, degraded, at_risk: atRisk} = g.verdict;
+  const names = `${g.name} ${g.at} ${g.p.backup || ''} ${g.p.mode || ''}`.toLowerCase();
+  const words = `${shown} ${degraded ? 'degraded' : ''} ${atRisk ? 'at risk' : ''}`.split(/[ (),]+/);
+  const wanted = text.toLowerCase().split(/\s+/).filter(Boolean);
+  return wanted.every((w) => names.includes(w) || words.some((word) => word.startsWith(w)));
 }
 
 // wire is the way of the checkpoints from one column to another.
@@ -114,18 +108,29 @@ function box(column, width, kind, text) {
   );
 }
 
+// looks has the class and the text of a guest's box, and the words for screen readers, by the guest's condition.
+const looks = {
+  down: ['lost', 'down', 'Down on '],
+  'may-be-down': ['lost', 'unknown', 'May be down on '],
+  off: ['alone', 'off', 'Off on '],
+  unprotected: ['alone', 'running', 'Running on '],
+};
+const lookOf = (g) => looks[g.verdict.condition] || ['runs', 'running', 'Running on '];
+
+// spoken is what a screen reader says instead of the boxes.
+const spoken = (g) =>
+  h('span', {class: 'unseen'}, lookOf(g)[2], plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`);
+
 function lanes(g, hosts) {
   const width = 100 / hosts.length;
   const [from, to] = [hosts.indexOf(g.at), hosts.indexOf(g.p.backup)];
-  const special = {lost: ['lost', 'lost'], off: ['alone', 'off'], recovering: ['coming', 'starting']}[g.p.phase];
-  const runs = g.state.box || special || [g.p.phase ? 'runs' : 'alone', 'running'];
   const replica =
     g.p.phase === 'protected' ? ['replica', g.p.mode === 'restart' ? 'disks' : 'replica'] : ['filling', 'syncing'];
   return h(
     'span',
     {class: 'lanes', 'aria-hidden': 'true'},
     from >= 0 && to >= 0 && wire(from, to, width, g.p.phase !== 'protected' || g.p.moving),
-    from >= 0 && box(from, width, ...runs),
+    from >= 0 && box(from, width, ...lookOf(g)),
     to >= 0 && box(to, width, ...replica),
   );
 }
@@ -134,30 +139,32 @@ function delay(p) {
   return p.stats && p.stats.output_ms_p50 ? ms(Math.max(1, Math.round(p.stats.output_ms_p50))) : '';
 }
 
+// inLines splits a verdict's text. A long remark in parentheses goes on a second line, where it replaces the mode.
+function inLines({text}) {
+  const cut = text.length > 20 ? text.indexOf(' (') : -1;
+  return cut < 0 ? [text, ''] : [text.slice(0, cut), text.slice(cut)];
+}
+
 function row(g, hosts, drawn) {
-  const late = delay(g.p);
-  const mode = !g.p.function && modes[g.p.mode];
+  const {tone, text} = g.verdict;
+  const [first, second] = inLines(g.verdict);
+  const late = tone === 'good' && !second && delay(g.p);
+  const mode = !g.p.function && !second && modes[g.p.mode];
   const where = g.p.backup ? say`${g.at} → ${g.p.backup}` : say`${g.at}`;
   return h(
     'li',
-    {class: 'guest ' + g.state.tone},
+    {class: 'guest ' + tone},
     h('a', {class: 'name', href: guestLink(g.name), title: g.name}, h('bdi', null, fit(g.name))),
     h(
       'span',
       {class: 'state'},
-      shape(g.state.tone),
-      g.state.word,
-      late && g.state.tone === 'good' && h('span', {class: 'late', title: 'added latency'}, ` +${late}`),
+      shape(tone),
+      h('span', {class: 'condition', title: text}, first, second && h('span', {class: 'remark'}, second)),
+      late && h('span', {class: 'late', title: 'added latency'}, ` +${late}`),
       mode && [' ', h('span', {class: 'mode', title: `${g.p.mode} mode: ${mode.about}`}, mode.label)],
     ),
     drawn ? lanes(g, hosts) : h('span', {class: 'where', 'aria-hidden': 'true'}, where),
-    h(
-      'span',
-      {class: 'unseen'},
-      {lost: 'was on ', off: 'is off on '}[g.p.phase] || 'runs on ',
-      plain(g.at),
-      g.p.backup && `, replica on ${plain(g.p.backup)}`,
-    ),
+    spoken(g),
   );
 }
 
@@ -180,22 +187,23 @@ function shortNames(nodes) {
   return new Map(nodes.map((n) => [n.name, domains.size === 1 ? n.name.split('.')[0] : n.name]));
 }
 
-function head(n, name, counts) {
-  const state = hostState(n);
-  const count = (what, figure) =>
-    h('div', null, h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, figure));
+function head(n, name, unprotected) {
+  const {tone, text, guests = 0, replicas = 0} = n.verdict;
+  const count = (what, figure, more) =>
+    h('div', {class: what}, h('span', {class: 'what'}, what), ' ', h('span', {class: 'figure'}, figure), more);
+  const others = unprotected && h('span', {class: 'none', title: `${unprotected} unprotected`}, ` +${unprotected}`);
   return h(
     'li',
-    {class: 'host ' + state.tone, key: n.name},
+    {class: 'host ' + tone, key: n.name},
     h(
       'div',
       {class: 'hostname'},
-      shape(state.tone),
+      shape(tone),
       h('a', {href: hostLink(n.name), title: n.name}, h('bdi', null, fit(name))),
     ),
-    h('div', {class: 'word'}, n.leader && state.tone === 'good' ? 'leader' : state.word),
-    count('guests', counts.runs),
-    count('replicas', counts.replicas),
+    h('div', {class: 'word', title: text}, n.leader && tone === 'good' ? 'leader' : text),
+    count('guests', guests, others),
+    count('replicas', replicas),
     fullness('memory', n.memory_total_bytes, n.memory_free_bytes),
     fullness('disk', n.disk_total_bytes, n.disk_free_bytes),
   );
@@ -203,11 +211,8 @@ function head(n, name, counts) {
 
 // heads has the names of its figures once, beside or above them, unless each host has room for them.
 function heads(nodes, names, guests) {
-  const counts = new Map(nodes.map((n) => [n.name, {runs: 0, replicas: 0}]));
-  for (const g of guests) {
-    if (counts.has(g.at) && !['lost', 'off'].includes(g.p.phase)) counts.get(g.at).runs++;
-    if (counts.has(g.p.backup)) counts.get(g.p.backup).replicas++;
-  }
+  const unprotected = new Map();
+  for (const g of guests) if (!g.p.phase) unprotected.set(g.at, (unprotected.get(g.at) || 0) + 1);
   return [
     h(
       'div',
@@ -217,14 +222,14 @@ function heads(nodes, names, guests) {
     h(
       'ul',
       {class: 'heads', 'aria-label': 'Hosts'},
-      nodes.map((n) => head(n, names.get(n.name), counts.get(n.name))),
+      nodes.map((n) => head(n, names.get(n.name), unprotected.get(n.name))),
     ),
   ];
 }
 
 // folded hides a long table of hosts behind a line that names those with a fault.
 function folded(nodes, table) {
-  const faulty = nodes.filter((n) => ['bad', 'warn'].includes(hostState(n).tone)).map((n) => n.name);
+  const faulty = nodes.filter((n) => ['bad', 'warn'].includes(n.verdict.tone)).map((n) => n.name);
   const line = [
     many(nodes.length, 'host'),
     faulty.length > 0 && [`, ${faulty.length} with a fault: `, some(faulty, (name) => h('bdi', null, name))],
@@ -283,6 +288,8 @@ export function picture(section, known) {
   const all = section.clientWidth;
   const nameWidth = Math.min(Math.max(116, widest(guests.map((g) => g.name), 15)), Math.round(all * 0.4));
   const hostWidth = Math.min(widest([...names.values()], 16) + hostMargin, 240);
+  const remarks = [...new Set(guests.map((g) => inLines(g.verdict)[1]))];
+  const stateWidth = Math.max(narrowestState, widest(remarks, 10) + stateMargin);
   const beside = (all - nameWidth - stateWidth) / hosts.length >= Math.max(narrowest, hostWidth);
   const above = all / hosts.length >= Math.max(narrowestWithWords, hostWidth);
   const wide = all >= 640 && (beside || !above); // the names of guests are beside their boxes, not above them
@@ -296,11 +303,14 @@ export function picture(section, known) {
     !large && tools(guests.length, found.length),
     h(
       'div',
-      {class: 'field', style: {'--hosts': hosts.length, '--name': `${nameWidth}px`, '--host': `${hostWidth}px`}},
+      {
+        class: 'field',
+        style: {'--hosts': hosts.length, '--name': `${nameWidth}px`, '--state': `${stateWidth}px`, '--host': `${hostWidth}px`},
+      },
       drawn && h(
         'div',
         {class: 'bands', 'aria-hidden': 'true'},
-        nodes.map((n) => h('i', {key: n.name, class: hostState(n).tone})),
+        nodes.map((n) => h('i', {key: n.name, class: n.verdict.tone})),
       ),
       drawn && h(
         'div',
@@ -308,7 +318,7 @@ export function picture(section, known) {
         h(
           'div',
           null,
-          nodes.map((n) => h('span', {key: n.name}, shape(hostState(n).tone), h('bdi', null, fit(names.get(n.name))))),
+          nodes.map((n) => h('span', {key: n.name}, shape(n.verdict.tone), h('bdi', null, fit(names.get(n.name))))),
         ),
       ),
       fold ? folded(nodes, heads(nodes, names, guests)) : heads(nodes, names, guests),
@@ -319,8 +329,8 @@ export function picture(section, known) {
       h(
         'p',
         {class: 'witness', key: 'witness ' + n.name},
-        shape(hostState(n).tone),
-        h('span', null, say`Witness ${toHost(n.name)}: ${hostState(n).word}`),
+        shape(n.verdict.tone),
+        h('span', null, say`Witness ${toHost(n.name)}: ${n.verdict.text}`),
       ),
     ),
   );
@@ -357,7 +367,7 @@ export function oneGuest(g, nodes) {
     h(
       'div',
       {class: 'bands', 'aria-hidden': 'true'},
-      hosts.map((n) => h('i', {key: n.name, class: hostState(n).tone})),
+      hosts.map((n) => h('i', {key: n.name, class: n.verdict.tone})),
     ),
     h(
       'ul',
@@ -365,17 +375,12 @@ export function oneGuest(g, nodes) {
       hosts.map((n) =>
         h(
           'li',
-          {class: 'host ' + hostState(n).tone, key: n.name},
+          {class: 'host ' + n.verdict.tone, key: n.name},
           h('div', {class: 'hostname'}, toHost(n.name)),
-          h('div', {class: 'state'}, shape(hostState(n).tone), hostState(n).word),
+          h('div', {class: 'state'}, shape(n.verdict.tone), n.verdict.text),
         ),
       ),
     ),
-    h(
-      'div',
-      {class: 'guest ' + g.state.tone},
-      lanes(g, names),
-      h('span', {class: 'unseen'}, 'Running on ', plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`),
-    ),
+    h('div', {class: 'guest ' + g.verdict.tone}, lanes(g, names), spoken(g)),
   );
 }

@@ -23,7 +23,7 @@ let wake = () => {};
 let questions = [];
 const always = [
   question('alarms', () => get('/v1/alarms'), {of: known}),
-  question('guests', () => get('/v1/guests'), {of: known}),
+  question('guests', () => get('/v1/guests?last-known'), {of: known}),
 ];
 
 // question is something that is asked again and again: after some seconds, or, with a stamp, when that is another. One that is dear is not asked
@@ -31,6 +31,16 @@ const always = [
 export function question(name, ask, {of, stamp, dear} = {}) {
   return {name, ask, of, stamp, dear, next: 0, busy: false};
 }
+
+// eventsQuestion asks for the events of one guest or host, because known.events has only the newest of the cluster.
+// filter is domain or node. Nodes below level 14 ignore it, so concerns must select the same events.
+export const eventsQuestion = (filter, name, concerns) =>
+  question('events', async () => (await get(`/v1/events?${filter}=${encodeURIComponent(name)}`)).filter(concerns).reverse());
+
+// findGuest returns the status of a protected guest.
+export const findGuest = (name) => known.status?.protections.find((p) => p.domain === name);
+
+export const findHost = (name) => known.status?.nodes.find((n) => n.name === name);
 
 // show is for another view, with questions of its own.
 export function show(list) {

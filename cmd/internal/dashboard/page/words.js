@@ -1,6 +1,7 @@
 // Words and figures for people.
 
 import {h} from './dom.js';
+import {findGuest, findHost} from './store.js';
 
 // The tones say how much something matters. Each has a shape of its own, as not everybody tells colours apart.
 const shapes = {
@@ -34,71 +35,24 @@ export const planned = (e) =>
 // problems returns everything that needs attention in the cluster.
 export const problems = ({status}) => status.problems || [];
 
-// sentence capitalizes a clause and ends it with a period.
-export const sentence = (text) => (text ? text[0].toUpperCase() + text.slice(1) + '.' : '');
-
-// guestState returns a guest's state as a tone and a word. Only a guest that would survive the next failure is green.
-// down is set if it should be running and is not, as in the command's down.go.
-// cluster has the names of unreachable hosts and of guests that are at risk, paused, degraded or have failed to start, and whether the status may
-// be out of date.
-export function guestState(p, cluster) {
-  if (!p.phase) return {tone: 'quiet', word: 'unprotected'};
-  if (p.phase === 'lost') return {tone: 'bad', word: 'lost', down: true};
-  if (p.waiting) return {tone: 'bad', word: 'down, waiting', down: true, box: ['lost', 'down']};
-  if (cluster.startFailed.has(p.domain)) return {tone: 'bad', word: 'failed to start', down: true};
-  if (p.phase === 'off') return {tone: 'quiet', word: 'off'};
-  if (cluster.unreachable.has(p.primary)) return {tone: 'bad', word: 'host down', down: true, box: ['lost', 'unknown']};
-  const copied = p.stats && p.stats.sync_percent;
-  switch (p.phase) {
-    case 'protected':
-      return protectedState(p, cluster);
-    case 'syncing':
-      return {tone: 'busy', word: copied ? `syncing ${Math.min(copied, 99)}%` : 'syncing'};
-    case 'recovering':
-      return {tone: 'busy', word: p.cold_start ? 'rebooting' : 'failing over', down: true};
-    case 'solo':
-      return {tone: 'warn', word: 'no replica'};
-  }
-  return {tone: 'warn', word: p.phase};
+// sentence ends a clause with a period, and capitalizes it unless it begins with a name.
+export function sentence(text) {
+  if (!text) return '';
+  const [word] = text.split(/[ :,]/, 1);
+  const isName = word === 'hamgr' || findHost(word) || findGuest(word);
+  return (isName ? text : text[0].toUpperCase() + text.slice(1)) + '.';
 }
 
-function seedingWord(progress) {
-  if (!progress) return 'seeding';
-  const left = progress.remaining_s ? `, ${Math.ceil(progress.remaining_s / 60)} min` : '';
-  return `seeding ${progress.percent}%${left}`;
-}
-
-function protectedState(p, cluster) {
-  if (cluster.unreachable.has(p.backup)) return {tone: 'warn', word: 'backup host down'};
-  if (cluster.stale || cluster.atRisk.has(p.domain)) return {tone: 'warn', word: 'at risk'};
-  if (p.moving) return {tone: 'busy', word: 'moving'};
-  if (p.seed && !p.seed.problem) return {tone: 'busy', word: seedingWord(p.stats?.seed)};
-  if (cluster.paused.has(p.domain)) return {tone: 'warn', word: 'paused'};
-  return cluster.degraded.has(p.domain) ? {tone: 'warn', word: 'degraded'} : {tone: 'good', word: 'protected'};
-}
-
-const hostWords = {
-  alive: ['good', 'up'],
-  unknown: ['quiet', 'unknown'],
-  silent: ['bad', 'unreachable'],
-  deaf: ['bad', 'isolated'],
-  'second-path': ['warn', 'second network only'],
-  'process-down': ['bad', 'daemon down'],
-};
-
-export function hostState(n) {
-  const [tone, word] = hostWords[n.state] || ['warn', n.state];
-  if (n.state !== 'alive' && n.state !== 'unknown') return {tone, word};
-  if (n.drained) return {tone: 'quiet', word: 'drained'};
-  if (n.leaving) return {tone: 'busy', word: 'stopping'};
-  return {tone, word};
-}
+// conditionWords spells out one of the API's conditions, such as may-be-down.
+export const conditionWords = (condition) => condition.replaceAll('-', ' ');
 
 const collator = new Intl.Collator(undefined, {numeric: true});
 export const inOrder = (a, b) => collator.compare(a, b);
 
-// downFirst compares two guests: those that are down come first, and the others by name.
-export const downFirst = (a, b) => Boolean(b.state.down) - Boolean(a.state.down) || inOrder(a.name, b.name);
+// downRank sorts the guests that are down before those that may be down, and both before all others.
+export const downRank = (g) => ({down: 0, 'may-be-down': 1})[g.verdict.condition] ?? 2;
+
+export const downFirst = (a, b) => downRank(a) - downRank(b) || inOrder(a.name, b.name);
 
 const groupFrom = 4;
 
@@ -114,6 +68,14 @@ export function similar(items, keyOf) {
 }
 
 export const many = (n, one, more = one + 's') => `${n} ${n === 1 ? one : more}`;
+
+// listed joins the first few of some texts, each of which is a list of parts.
+export const listed = (texts) =>
+  texts
+    .slice(0, 8)
+    .flatMap((text, i) => [i > 0 && ', ', ...text])
+    .concat(texts.length > 8 && ` and ${texts.length - 8} more`)
+    .filter(Boolean);
 
 export function bytes(n) {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];

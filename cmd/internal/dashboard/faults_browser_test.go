@@ -1,0 +1,316 @@
+package dashboard_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// This file has the scenarios in which an operator could be misled about the state of the cluster, or about the effect
+// of an action.
+
+// run executes a script for its effect.
+func (x *tab) run(script string) {
+	x.Helper()
+	x.do(chromedp.Evaluate[chromedp.Void](script))
+}
+
+// choose sets a field, as a user would.
+func (x *tab) choose(id, value string) {
+	x.Helper()
+	x.run(fmt.Sprintf(`((e) => {
+		e.value = %q;
+		for (const type of ['input', 'change']) e.dispatchEvent(new Event(type));
+	})(document.getElementById(%q))`, value, id))
+}
+
+// lacks fails if an element contains a text now.
+func (x *tab) lacks(selector, text string) {
+	x.Helper()
+	if got := ask[string](x, fmt.Sprintf(`document.querySelector(%q).textContent`, selector)); strings.Contains(got, text) {
+		x.Errorf("%s says %q, which should not contain %q", selector, got, text)
+	}
+}
+
+func (x *tab) untilDisabled(id string) {
+	x.Helper()
+	x.until(id+" is disabled", fmt.Sprintf(`document.getElementById(%q)?.disabled === true`, id))
+}
+
+func countsAGuestCutOffFromItsReplica(_ *testing.T, open opener) {
+	c := withoutLeader()
+	c.change("cache", func(p *core.Protection) { p.Backup = "h2" })
+	x := open(c, desk, "")
+	x.untilText("h1", "4 guests may be down")
+	x.untilText(".rows li", "cache may be down (cut off from its replica)")
+	x.lacks(".rows", "running")
+	x.lacks(".rows", " ms")
+}
+
+func cannotDrainTheLastHosts(_ *testing.T, open opener) {
+	c := newCluster(3)
+	c.protect("web1", "h3", "h1")
+	c.fail("h1")
+	c.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: "h2"}})
+	x := open(c, desk, "#host/h3")
+	x.untilDisabled("drain")
+	x.untilText("#why-drain", "h3")
+
+	// Here only the plan shows that the guest cannot leave.
+	c = newCluster(3)
+	c.protect("web1", "h3", "h1")
+	c.fail("h1").free = map[string]uint64{"h2": 0, "h3": 0}
+	x = open(c, desk, "#host/h3")
+	x.click("#drain")
+	x.untilText("dialog .progress", "Nothing can leave h3 now. web1 stays on h3")
+	x.untilDisabled("do")
+	x.lacks("dialog", "will move")
+}
+
+func tellsDrainingFromDrained(_ *testing.T, open opener) {
+	c := small()
+	c.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: "h1", NoSeed: true}})
+	c.edit = func(s *apiv1.Status) { s.Nodes[0].Stays = []string{"h2 has no memory for db1"} }
+	x := open(c, desk, "")
+	x.untilText(".host", "h1 draining")
+	x.click(`.hostname a[href="#host/h1"]`)
+	x.untilText(".subject .state", "draining")
+	x.untilText("#attention", "web1 is waiting to move")
+	x.untilText("#attention", "h2 has no memory for db1")
+	c.do(func() { c.edit = nil; c.settle() })
+	x.untilText(".subject .state", "drained")
+}
+
+func findsOldEventsOfAGuest(_ *testing.T, open opener) {
+	c := small()
+	for range 600 {
+		c.state.Index++
+		c.state.Events = append(c.state.Events, core.Event{
+			Index: c.state.Index, Time: c.now, Kind: core.Trouble, Domain: "web2", Node: "h3",
+		})
+	}
+	x := open(c, desk, "#guest/web1")
+	x.untilText(".events", "web1 is protected, with its replica on h2.")
+	x.lacks(".events", "web2")
+	x.run(`location.hash = 'host/h2'`)
+	x.untilText(".events", "hamgr started on h2.")
+}
+
+func keepsTheUnprotectedGuestOfADeadHost(_ *testing.T, open opener) {
+	c := small()
+	c.other = []apiv1.HostGuest{{Domain: "build", Node: "h2", Running: true}}
+	x := open(c, desk, "")
+	x.untilText(".rows li", "build unprotected")
+	c.do(func() { c.dead["h2"] = true; c.settle() })
+	x.untilText(".rows li:first-child", "build may be down (unprotected)")
+}
+
+func cancelsAnIgnoredRequest(t *testing.T, open opener) {
+	c := small()
+	c.ignoresACPI = true
+	x := open(c, desk, "#guest/web1")
+	x.click("#reboot")
+	x.click("#do")
+	x.untilText("dialog .progress", "web1 was asked to reboot.")
+	if ask[bool](x, `document.querySelector('dialog .shape.good') !== null`) {
+		t.Error("the dialog reports a success")
+	}
+	x.click("#withdraw")
+	x.untilText("dialog .progress", "The request was abandoned: cancelled by alice")
+	x.click("#close")
+
+	x.click("#stop")
+	x.click("#do")
+	x.untilText("dialog .progress", "web1 was asked to shut down.")
+	c.do(func() { c.must(c.abandonPower("web1", "cancelled by bob")) })
+	x.untilText("dialog .progress", "cancelled by bob")
+	x.click("#close")
+
+	x.click("#stop")
+	x.click("#do")
+	x.untilText("dialog .progress", "web1 was asked to shut down.")
+	x.click("#close")
+	x.untilText(".facts", "It was asked to stop at")
+	x.click("#cancel")
+	x.click("#do")
+	x.untilText("dialog .progress", "The request is no longer pending.")
+	x.until("nothing is pending", `document.getElementById('cancel') === null`)
+}
+
+func seesFaultyParts(_ *testing.T, open opener) {
+	for kind, text := range map[core.PartKind]string{
+		core.StoragePart: "storage failed", core.NetworkPart: "guest network failed",
+	} {
+		c := small()
+		c.state.Parts = map[string][]core.PartRecord{"h2": {{Part: core.Part{
+			Kind: kind, Name: "part", Device: "dev0", Health: core.HealthFailed, Cause: "it broke",
+		}}}}
+		x := open(c, desk, "")
+		x.untilText(".host:not(.good)", "h2 "+text)
+		x.click(`.hostname a[href="#host/h2"]`)
+		x.untilText("#attention", "it broke")
+	}
+}
+
+func checksTheChosenMode(t *testing.T, open opener) {
+	c := small()
+	c.other = []apiv1.HostGuest{{Domain: "gpu", Node: "h2", MemoryBytes: gib, Running: true}}
+	x := open(c, desk, "#guest/gpu")
+	x.click("#protect")
+	x.untilText("dialog .progress", "it uses a device of its host")
+	x.untilDisabled("do")
+	x.choose("mode", "restart")
+	x.untilText("dialog .progress", "All checks passed.")
+	x.untilText("dialog .will", "it will reboot there")
+	x.lacks("dialog", "latency")
+	x.click("#do")
+	x.untilText("dialog .progress", "gpu is protected")
+	c.do(func() {
+		if mode := c.state.Protections["gpu"].Mode; mode != core.ModeRestart {
+			t.Errorf("got the mode %q, want restart", mode)
+		}
+	})
+}
+
+func warnsOfLostWrites(_ *testing.T, open opener) {
+	c := small().change("web1", lose).change("web1", func(p *core.Protection) { p.Former = "h2" })
+	c.dead["h1"] = true
+	x := open(c, desk, "#guest/web1")
+	x.click("#unprotect")
+	x.untilText("dialog .will strong", "writes")
+}
+
+func renewsTheForecast(_ *testing.T, open opener) {
+	c := newCluster(3)
+	c.protect("web1", "h1", "h2")
+	x := open(c, desk, "#guest/web1")
+	x.untilText(".fates", "protected again on h3")
+	c.do(func() { c.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: "h3"}}) })
+	x.until("the forecast does without h3",
+		`document.querySelector('.fates')?.textContent.includes('protected again on h3') === false`)
+}
+
+func keepsTheLostConnectionInSight(_ *testing.T, open opener) {
+	c := many()
+	x := open(c, desk, "")
+	x.expected = "Failed to load resource"
+	x.run(`scrollTo(0, 3000)`)
+	c.do(func() { c.away = true })
+	c.hangUp()
+	x.until("the title has changed", `document.title.startsWith('Cluster unreachable')`)
+	x.until("the banner is on top", `scrollY > 1000 && document.elementFromPoint(200, 10).closest('#lost') !== null`)
+	c.do(func() { c.away = false })
+	x.until("the title is back", `!document.title.includes('unreachable')`)
+}
+
+func filtersByCondition(_ *testing.T, open opener) {
+	c := site("h%d", 3, 30).change("prod-web-0000", func(p *core.Protection) { p.Degraded = "vda is full" })
+	c.other = []apiv1.HostGuest{{Domain: "build", Node: "h2", Running: true}}
+	x := open(c, desk, "")
+	x.untilText(".found", "31 guests")
+	x.choose("find", "protected")
+	x.untilText(".found", "30 of 31")
+	x.choose("find", "unprotected")
+	x.until("one guest is found", `document.querySelector('.found').textContent === '1 of 31'`)
+
+	c.do(func() { c.dead["h3"] = true })
+	x.choose("find", "degraded")
+	x.untilText(".rows li", "prod-web-0000 protected (at risk)")
+	x.until("one guest is found", `document.querySelector('.found').textContent === '1 of 31'`)
+}
+
+func undrainsAnUnreachableHost(_ *testing.T, open opener) {
+	c := newCluster(3)
+	c.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: "h3"}})
+	c.dead["h3"] = true
+	x := open(c, desk, "#host/h3")
+	x.click("#undrain")
+	x.click("#do")
+	x.untilText("dialog .progress", "h3 is no longer drained. h3 is unreachable")
+	x.lacks("dialog", "back in service")
+}
+
+// dropsALateAnswer asks for two dialogs in a row, and delays the plan of the first until the second is shown.
+func dropsALateAnswer(t *testing.T, open opener) {
+	c := small()
+	asked, proceed := make(chan struct{}, 2), make(chan struct{})
+	release := sync.OnceFunc(func() { close(proceed) })
+	defer release()
+	c.before = func(r *http.Request) {
+		if r.URL.Path == "/v1/plan" {
+			asked <- struct{}{}
+			<-proceed
+		}
+	}
+	x := open(c, desk, "#guest/web1")
+	x.click("#move")
+	check.Receive(t, asked, "the request for a plan")
+	// A click that was made before the first dialog appeared takes effect now.
+	x.run(`window.plans = 0;
+		const json = Response.prototype.json;
+		Response.prototype.json = function () {
+			return json.call(this).finally(() => this.url.endsWith('/v1/plan') && setTimeout(() => window.plans++));
+		};
+		document.getElementById('stop').click()`)
+	x.untilText("dialog h2", "Stop web1")
+	release()
+	x.until("the plan has arrived", `window.plans > 0`)
+	x.lacks("dialog", "Move")
+}
+
+func advisesNothingThatNeedsALeader(_ *testing.T, open opener) {
+	s := newFixture(func(s *fixture, _ *core.Protection) {
+		s.dead["h2"], s.dead["h3"] = true, true
+		s.stale = &apiv1.Stale{Reason: "no leader: start h2 or h3", Needed: 1}
+	})
+	c := small()
+	c.real = s.api()
+	x := open(c, desk, "")
+	x.expected = "Failed to load resource" // some requests need a leader
+	x.untilText(".verdict", "start h2 or h3")
+	x.lacks("main", "manager auto")
+}
+
+func omitsTheWaitForAClient(_ *testing.T, open opener) {
+	c := oneHostDown()
+	const total = `document.querySelector('.total').textContent`
+	x := open(c, desk, "#guest/web1")
+	x.untilText(".steps", "packets delivered")
+	want := ask[string](x, total)
+	c.do(func() { c.firstReply = time.Minute })
+	x.do(chromedp.Reload())
+	x.untilText(".steps", "first reply")
+	if got := ask[string](x, total); got != want || got == "Total: 0.0 ms" {
+		x.Errorf("got %q with a late client, and %q without", got, want)
+	}
+}
+
+func tellsScreenReadersTheCondition(_ *testing.T, open opener) {
+	c := small().change("web1", lose).change("web2", func(p *core.Protection) { p.Phase, p.Backup = core.Off, "" })
+	for guest, want := range map[string]string{"web1": "Down on", "web2": "Off on", "db1": "Running on"} {
+		open(c, desk, "#guest/"+guest).untilText(".guest .unseen", want)
+	}
+}
+
+func movesAStoppedGuest(t *testing.T, open opener) {
+	c := small().change("web1", func(p *core.Protection) {
+		p.Phase, p.Backup, p.Spare = core.Off, "", core.Spare{Node: "h2", Complete: true}
+	})
+	x := open(c, desk, "#guest/web1")
+	x.click("#move")
+	x.untilText("dialog .will", "web1 will move from h1 to h2. It stays off")
+	x.click("#do")
+	x.untilText("dialog .progress", "web1 is now on h2.")
+	if given := c.orders(); given != "POST /v1/protections/web1/move" {
+		t.Errorf("got the requests %q, want a move that does not start the guest", given)
+	}
+}
