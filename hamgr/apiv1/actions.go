@@ -131,7 +131,7 @@ func (o *offerer) forGuest(guest *ProtectionStatus) (a GuestActions) {
 	if p.Power.Pending() {
 		a.Cancel = o.offer(Action{})
 	}
-	a.Unprotect = o.unprotect(p)
+	a.Unprotect = o.unprotect(p, guest.Wait)
 	return a
 }
 
@@ -162,9 +162,13 @@ func (o *offerer) starts(p core.Protection, rule func(core.Protection, bool) (bo
 	return o.offer(a, err), stale
 }
 
-func (o *offerer) unprotect(p core.Protection) *Action {
+func (o *offerer) unprotect(p core.Protection, wait core.Wait) *Action {
 	var a Action
-	err := o.Unprotect(p, func() bool { return true })
+	rules := o.Rules
+	if wait.Code == core.WaitNotDeclaredDead {
+		rules.Dead = func(string) (bool, string) { return false, "" }
+	}
+	err := rules.Unprotect(p, func() bool { return true })
 	switch {
 	case p.Phase == core.Recovering:
 		err = Failure(CodeConflict, "unprotect it when it does", "%s does not run on %s yet", p.Domain, p.Primary)

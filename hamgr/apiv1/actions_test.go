@@ -63,6 +63,10 @@ func TestActions(t *testing.T) {
 			"move": "no: h1 is unreachable", "stop": "h1 is unreachable", "unprotect": "all that is left", "drain": "yes",
 			"protect": "h1 is unreachable",
 		}},
+		"not declared dead": {
+			edits{dead, guestWith(func(p *ProtectionStatus) { p.Wait.Code = core.WaitNotDeclaredDead })},
+			want{"stop": "h1 is unreachable", "unprotect": "yes"},
+		},
 		"backup host down":   {edits{hostIn(2, "second-path")}, want{"move": "h2 is second-path", "protect": "yes h3:"}},
 		"backup host faulty": {edits{withPart("h2", core.StoragePart, core.HealthFailed)}, want{"move": "on h2 has failed"}},
 		"backup host stalls": {edits{withPart("h2", core.StoragePart, core.HealthStalled)}, want{"move": "on h2 is stalled"}},
@@ -99,7 +103,7 @@ func TestActions(t *testing.T) {
 		"lost, both down": {edits{lost, dead, stale, hostIn(2, "silent")}, want{"stale": "-"}},
 		"not booted":      {edits{lost, notBooted}, want{"start": "yes h2: ", "stale": "-", "unprotect": "the only copy"}},
 		"lost in failover": {edits{lost, former, stale}, want{
-			"start": "no: ", "unprotect": "yes : the copy of g on h2 will continue, without any writes made on h1",
+			"start": "h1 and h2 have not determined", "unprotect": "yes : the copy of g on h2 will continue, without any writes made on h1",
 		}},
 
 		"no third host available": {edits{hostIn(3, "silent")}, want{"drain": "no: nothing can leave h1"}},

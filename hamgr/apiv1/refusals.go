@@ -141,6 +141,9 @@ func (r Rules) StartLost(p core.Protection, loseNewer bool) (fromReplica bool, _
 		return true, r.BootReplica(p, "stale replica")
 	case p.Phase == core.Lost && p.Former == "" && !dead:
 		return false, nil
+	case !loseNewer && !dead && p.Former != "":
+		return false, Failure(CodeConflict, cmp.Or(advice, explain),
+			"%s is lost, and %s and %s have not determined yet which copy continues", p.Domain, p.Primary, p.Former)
 	case !loseNewer:
 		return false, Failure(CodeConflict, cmp.Or(advice, explain),
 			"%s is lost, and its newest copy is on %s, which is %s", p.Domain, p.Primary, r.StateOf(p.Primary))

@@ -1,6 +1,7 @@
 package apiv1
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -151,6 +152,10 @@ func judgeGuest(p *ProtectionStatus, down Outages, r guestReasons) GuestVerdict 
 	case p.Phase == core.Off && v.Degraded:
 		v = is(GuestOff, "degraded", r.fault)
 		v.Tone = ToneWarn
+		return v
+	case p.Phase == core.Off && p.Transfer.Move:
+		v = is(GuestOff, "moving", reason{why: cmp.Or(p.Transfer.Failure(), "it is moving to "+p.Transfer.Host)})
+		v.Tone = ToneBusy
 		return v
 	case p.Phase == core.Off:
 		return is(GuestOff, "", reason{why: p.Reason})

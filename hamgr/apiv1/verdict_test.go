@@ -64,9 +64,11 @@ func withPart(host string, kind core.PartKind, health core.Health) statusEdit {
 	}
 }
 
-func leaderless(s *Status)  { s.Leader = "" }
-func guestMoves(s *Status)  { s.Protections[0].Moving = true }
-func guestFaulty(s *Status) { s.Protections[0].ProbeFailed = "no answer" }
+func leaderless(s *Status)        { s.Leader = "" }
+func guestMoves(s *Status)        { s.Protections[0].Moving = true }
+func guestFaulty(s *Status)       { s.Protections[0].ProbeFailed = "no answer" }
+func completeReplica(s *Status)   { s.Protections[0].Spare = core.Spare{Node: "h2", Complete: true} }
+func stoppedGuestMoves(s *Status) { s.Protections[0].Transfer = core.Transfer{Host: "h2", Move: true} }
 func guestAtRisk(s *Status) {
 	s.Limits = []core.Limit{{Nodes: []string{"h1"}, Guests: []string{"g"}, Why: "no quorum", Do: "add a host"}}
 }
@@ -94,6 +96,7 @@ func TestGuestVerdicts(t *testing.T) {
 		{"syncing|syncing (slowed: link)|", []statusEdit{inPhase(core.Syncing), slow}},
 		{"solo|solo|warn|the reason|if this persists", []statusEdit{inPhase(core.Solo), leaderless}},
 		{"off|off|quiet|the reason|", []statusEdit{inPhase(core.Off), hostIn(1, "silent")}},
+		{"off|off (moving)|busy|it is moving to h2|", []statusEdit{inPhase(core.Off), completeReplica, stoppedGuestMoves}},
 		{"off|off (degraded)|warn|", []statusEdit{inPhase(core.Off), guestFaulty}},
 		{"may-be-down|may be down (on an unreachable host)|bad|h3 cannot reach h1|check that host", []statusEdit{hostIn(1, "silent")}},
 		{"may-be-down|may be down (cut off from its replica)|bad|h3 cannot reach h2|check that host", []statusEdit{hostIn(2, "silent"), leaderless}},

@@ -50,13 +50,14 @@ func TestViewsAgree(t *testing.T) {
 
 	reached := map[string]int{}
 	for seed := range uint64(drawnStates) {
-		s := drawStatus(t, rand.New(rand.NewPCG(seed, 1)))
+		s, metrics := drawStatus(t, rand.New(rand.NewPCG(seed, 1)))
 		c.do(func() { c.real = serveStatus(s) })
 		x.do(chromedp.Reload())
 		x.until("the cluster is shown", `document.querySelector('.verdict') !== null`)
 
 		want := viewOfAPI(s)
 		compare(t, seed, "the dashboard", x.view(), want)
+		compare(t, seed, "the metrics", viewOfMetrics(metrics), conditions(s))
 		commands := viewOfCommands(t, node.URL)
 		maps.DeleteFunc(want, func(fact, _ string) bool { return !shownByCommands.MatchString(fact) })
 		for _, n := range s.Nodes {
@@ -96,9 +97,9 @@ type drawn struct {
 	states map[string]string // as h1 sees the others
 }
 
-// drawStatus returns the API's status of a random cluster of five hosts, of which h1 to h3 are the managers.
-func drawStatus(t *testing.T, r *rand.Rand) (status apiv1.Status) {
-	s := &drawn{&fixture{cluster: newCluster(5)}, map[string]string{}}
+// drawStatus returns the status and the metrics of a random cluster of five hosts, of which h1 to h3 are the managers.
+func drawStatus(t *testing.T, r *rand.Rand) (status apiv1.Status, metrics string) {
+	s := &drawn{&fixture{cluster: newCluster(5).upgraded()}, map[string]string{}}
 	s.now = time.Now()
 	s.state.Managers = map[string]string{"h1": "", "h2": "", "h3": ""}
 	host := func(i int) string { return fmt.Sprint("h", i%5+1) }
@@ -113,28 +114,28 @@ func drawStatus(t *testing.T, r *rand.Rand) (status apiv1.Status) {
 		hostChanges[r.IntN(len(hostChanges))](s, host(1+r.IntN(4)))
 	}
 
-	// Without a leader, the server would send requests to the hosts that it sees, so their state stays unknown.
 	if s.dead["h2"] && s.dead["h3"] {
 		s.stale = &apiv1.Stale{Reason: "no leader: start h2 or h3", Needed: 1}
 	}
+	// The server would send requests to a host that is alive, so the state of those stays unknown until it has answered.
 	live := map[string]api.NodeLiveness{}
-	for name := range s.state.Nodes {
-		if s.dead[name] {
-			live[name] = api.NodeLiveness{State: cmp.Or(s.states[name], "silent")}
-		} else if s.stale == nil {
-			live[name] = api.NodeLiveness{State: "alive"}
-		}
+	for name := range s.dead {
+		live[name] = api.NodeLiveness{State: cmp.Or(s.states[name], "silent")}
 	}
 	server := api.Server{
 		Node: "h1", Cluster: s.fixture, Host: hoststest.Local(), Network: s, Alarms: fixtureAlarms{}, View: s.view,
 		Liveness: func() map[string]api.NodeLiveness { return maps.Clone(live) },
 	}
-	check.Must(t, json.Unmarshal([]byte(fetch(server.Handler(), "/v1/status?local")), &status))
-	if r.IntN(8) == 0 {
-		status.ReadOnly = true
-		status.Assess()
+	handler := server.Handler()
+	check.Must(t, json.Unmarshal([]byte(fetch(handler, "/v1/status?local")), &status))
+	for i, n := range status.Nodes {
+		if !s.dead[n.Name] {
+			status.Nodes[i].State = "alive"
+		}
 	}
-	return status
+	status.ReadOnly = r.IntN(8) == 0
+	status.Assess()
+	return status, strings.ReplaceAll(fetch(handler, "/metrics"), `condition="unknown"`, `condition="up"`)
 }
 
 var guestChanges = []func(*core.Protection){
@@ -230,6 +231,28 @@ func viewOfAPI(s apiv1.Status) view {
 		v["tone of "+name] = string(n.Verdict.Tone)
 		v["load of "+name] = fmt.Sprint(n.Verdict.Guests, " ", n.Verdict.Replicas)
 		v["actions of "+name] = strings.Join(buttons(n.Actions), " ")
+	}
+	return v
+}
+
+// conditions returns the facts that the metrics have too.
+func conditions(s apiv1.Status) view {
+	v := view{}
+	for condition, n := range s.Summary.Counts {
+		v[fmt.Sprintf(`hamgr_guests{condition=%q}`, condition)] = fmt.Sprint(n)
+	}
+	for _, n := range s.Nodes {
+		v[fmt.Sprintf(`hamgr_node_condition{condition=%q,node=%q}`, n.Verdict.Condition, n.Name)] = "1"
+	}
+	return v
+}
+
+func viewOfMetrics(text string) view {
+	v := view{}
+	for line := range strings.Lines(text) {
+		if series, value, _ := strings.Cut(strings.TrimSpace(line), " "); strings.Contains(series, "{condition=") {
+			v[series] = value
+		}
 	}
 	return v
 }

@@ -302,7 +302,7 @@ func tellsScreenReadersTheCondition(_ *testing.T, open opener) {
 }
 
 func movesAStoppedGuest(t *testing.T, open opener) {
-	c := small().change("web1", func(p *core.Protection) {
+	c := small().upgraded().change("web1", func(p *core.Protection) {
 		p.Phase, p.Backup, p.Spare = core.Off, "", core.Spare{Node: "h2", Complete: true}
 	})
 	x := open(c, desk, "#guest/web1")
@@ -310,6 +310,7 @@ func movesAStoppedGuest(t *testing.T, open opener) {
 	x.untilText("dialog .will", "web1 will move from h1 to h2. It stays off")
 	x.click("#do")
 	x.untilText("dialog .progress", "web1 is now on h2.")
+	x.untilText(".events", "The stopped guest web1 moved from h1 to h2.")
 	if given := c.orders(); given != "POST /v1/protections/web1/move" {
 		t.Errorf("got the requests %q, want a move that does not start the guest", given)
 	}

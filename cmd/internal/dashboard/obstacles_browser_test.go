@@ -44,7 +44,7 @@ func seesPossibleActions(_ *testing.T, open opener) {
 	)
 	const web1, all, none = "guest/web1", "move reboot stop unprotect", "-move -reboot -stop -unprotect"
 
-	c := newCluster(3)
+	c := newCluster(3).upgraded()
 	c.protect("web1", "h1", "h2")
 	c.other = []apiv1.HostGuest{{Domain: "new", Node: "h1", Running: true}}
 	x := open(c, desk, "")
@@ -59,31 +59,32 @@ func seesPossibleActions(_ *testing.T, open opener) {
 		{web1, edits{readOnly}, none, "You have read-only access."},
 		{web1, edits{noLeader}, none, "until the cluster has a leader"},
 		{web1, edits{h1Down, h2Down}, none, "hamgr unprotect --force web1"},
-		{web1, edits{state(1, "process-down")}, none, "Its host, h1, is unavailable (daemon down)."},
-		{web1, edits{h1Down, waits(core.WaitNotDeclaredDead)}, "-move -reboot -stop unprotect", "Its host, h1"},
-		{web1, edits{h2Down}, "-move reboot stop unprotect", "Its backup host, h2, is unavailable (unreachable)."},
-		{web1, edits{state(2, "second-path")}, "-move reboot stop unprotect", "second network only"},
-		{web1, edits{diverged}, "move reboot stop -unprotect", "a second copy with different writes"},
-		{web1, edits{moving}, "unprotect", ""},
-		{web1, edits{phase(core.Syncing)}, "reboot stop unprotect", ""},
-		{web1, edits{phase(core.Solo), h1Down}, "-reboot -stop unprotect", "Its host, h1"},
-		{web1, edits{phase(core.Recovering), stale, h1Down}, "unprotect", ""},
-		{web1, edits{phase(core.Recovering), waits(core.WaitDependency), h1Down}, "start -unprotect", "its only copy"},
-		{web1, edits{off, stale, h2Down}, "start unprotect", ""},
-		{web1, edits{off, h1Down}, "-start unprotect", "Bring that host back"},
-		{web1, edits{off, h1Down, complete}, "start -unprotect", "The copy on h2 may be its only usable one."},
-		{web1, edits{off, h1Down, stale}, "start -unprotect", ""},
-		{web1, edits{off, h1Down, h2Down, complete}, "-start -unprotect", "Bring that host back"},
-		{web1, edits{off, state(1, "process-down"), complete}, "-start -unprotect", "Start hamgr on that host"},
+		{web1, edits{state(1, "process-down")}, none, "h1 is up, but its hamgr daemon is not running."},
+		{web1, edits{h1Down, waits(core.WaitNotDeclaredDead)}, "-move -reboot -stop unprotect", "h1 is unreachable."},
+		{web1, edits{h2Down}, "-move reboot stop unprotect", "web1 cannot move to its backup host: h2"},
+		{web1, edits{state(2, "second-path")}, "-move reboot stop unprotect", "web1 cannot move to its backup host: h2"},
+		{web1, edits{diverged}, "move reboot stop -unprotect", "choose a copy first"},
+		{web1, edits{moving}, "-move -reboot -stop unprotect", "web1 is being moved"},
+		{web1, edits{phase(core.Syncing)}, "-move reboot stop unprotect", "no committed checkpoint"},
+		{web1, edits{phase(core.Solo), h1Down}, "-move -reboot -stop unprotect", "h1 is unreachable."},
+		{web1, edits{phase(core.Recovering), stale, h1Down}, "-move -unprotect", "does not run on h1 yet"},
+		{web1, edits{phase(core.Recovering), waits(core.WaitDependency), h1Down}, "start -unprotect", "all that is left of it"},
+		{web1, edits{off, complete}, "start move unprotect", ""},
+		{web1, edits{off, stale, h2Down}, "start -move unprotect", "web1 cannot move to h2"},
+		{web1, edits{off, h1Down}, "-start -move unprotect", "its newest disks are on h1"},
+		{web1, edits{off, h1Down, complete}, "start -move -unprotect", "the copy on h2 may be the only usable one"},
+		{web1, edits{off, h1Down, stale}, "start -move -unprotect", ""},
+		{web1, edits{off, h1Down, h2Down, complete}, "-start -move -unprotect", "h2 has the replica of web1"},
+		{web1, edits{off, state(1, "process-down"), complete}, "-start -move -unprotect", "start hamgr on h1"},
 		{web1, edits{lost}, "start unprotect", ""},
 		{web1, edits{lost, former}, "-start unprotect", "h1 and h2 have not determined yet"},
 		{web1, edits{lost, former, stale, h1Down}, "start unprotect", ""},
 		{web1, edits{lost, state(1, "process-down"), stale}, "start -unprotect", ""},
-		{web1, edits{lost, h1Down, h2Down, stale}, "-start -unprotect", "Bring that host back"},
+		{web1, edits{lost, h1Down, h2Down, stale}, "-start -unprotect", "its newest copy is on h1"},
 		{web1, edits{lost, notBooted}, "start -unprotect", ""},
-		{web1, edits{lost, notBooted, h2Down}, "-start -unprotect", "The host with its newest disks, h2"},
+		{web1, edits{lost, notBooted, h2Down}, "-start -unprotect", "h2 has the stale replica of web1"},
 		{"guest/new", edits{h2Down}, "protect", ""},
-		{"guest/new", edits{h1Down}, "-protect", "Its host, h1"},
+		{"guest/new", edits{h1Down}, "-protect", "h1 is unreachable."},
 		{"guest/new", edits{h2Down, witness}, "-protect", "No other host is in service"},
 		{"guest/new", edits{h2Down, drained}, "-protect", "No other host is in service"},
 		{"host/h1", edits{h1Down}, "drain", ""},
@@ -117,7 +118,7 @@ func meetsALateObstacle(t *testing.T, open opener) {
 	x.untilText("dialog .will", "web1 will shut down on h1.")
 	c.do(func() { c.dead["h1"] = true })
 	x.click("#do")
-	x.untilText("dialog", "Its host, h1, is unavailable")
+	x.untilText("dialog", "h1 is unreachable.")
 	if given := c.orders(); given != "" {
 		t.Errorf("got the commands %q, want none", given)
 	}
@@ -125,9 +126,7 @@ func meetsALateObstacle(t *testing.T, open opener) {
 
 func meetsARefusedMove(_ *testing.T, open opener) {
 	c := twoHosts()
-	c.state.Parts = map[string][]core.PartRecord{"h2": {{Part: core.Part{
-		Kind: core.StoragePart, Name: "/srv", Health: core.HealthFailed, Cause: "it broke", Replicas: []string{"web1"},
-	}}}}
+	c.free = map[string]uint64{"h2": 0} // Only the plan takes this into account.
 	x := open(c, desk, "#guest/web1")
 	x.click("#move")
 	x.untilText("dialog .progress", "web1 cannot move:")

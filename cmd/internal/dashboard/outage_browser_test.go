@@ -184,7 +184,7 @@ func withStaleCopy() *cluster {
 func startsFromAStaleCopy(t *testing.T, open opener) {
 	c := withStaleCopy()
 	x := open(c, desk, "#guest/db1")
-	x.untilText(".obstacle", "The newest disks of db1 are on h1, which is unreachable.")
+	x.untilText(".obstacle", "db1 is lost, and its newest copy is on h1")
 	x.until("no start is offered", `document.getElementById('start').disabled`)
 
 	x = open(c, desk, "#guest/web1")
