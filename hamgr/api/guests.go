@@ -20,10 +20,14 @@ func (s *Server) guests(r *http.Request, _ json.RawMessage) (any, error) {
 	byHost := fromHosts(s, st, st.Hosts(), func(host string) ([]apiv1.HostGuest, error) {
 		return s.host(host).Guests(ctx)
 	})
-	return withoutCopies(st, slices.Concat(slices.Collect(maps.Values(byHost))...)), nil
+	all := slices.Concat(slices.Collect(maps.Values(byHost))...)
+	if remembered := s.guestsSeen.update(st, byHost); r.URL.Query().Has("last-known") {
+		all = append(all, remembered...)
+	}
+	return withoutCopies(st, all), nil
 }
 
-// withoutCopies sorts the guests and marks the protected ones. It removes the copies of a protected guest on hosts
+// withoutCopies sorts and assesses the guests. It removes the copies of a protected guest on hosts
 // other than its primary, and the inactive definitions of a guest that runs on another host.
 func withoutCopies(st core.State, all []apiv1.HostGuest) []apiv1.HostGuest {
 	runs := map[string]bool{}
@@ -39,6 +43,7 @@ func withoutCopies(st core.State, all []apiv1.HostGuest) []apiv1.HostGuest {
 		if protectedElsewhere || runsElsewhere {
 			continue
 		}
+		g.Assess()
 		list = append(list, g)
 	}
 	slices.SortFunc(list, func(a, b apiv1.HostGuest) int {

@@ -36,6 +36,7 @@ func TestGuests(t *testing.T) {
 		guest("off", "h2", "u-other", false, false),
 		guest("web1", "h1", p.UUID, true, true),
 	}
+	want[0].Verdict = apiv1.GuestVerdict{Condition: apiv1.GuestUnprotected, Text: "unprotected", Tone: apiv1.ToneQuiet}
 
 	var got []apiv1.HostGuest
 	for limit := time.Now().Add(20 * time.Second); !slices.Equal(got, want) && time.Now().Before(limit); { // A busy host may respond too late.

@@ -39,7 +39,8 @@ func (s *Server) routes() []route {
 			"History: Get the last hour of measurements, for all guests combined. ?domain=NAME: Return only this " +
 				"guest."},
 		{"GET /v1/guests", apiv1.Viewer, answer(s.guests),
-			"[]HostGuest: List all guests, including unprotected ones."},
+			"[]HostGuest: List all guests, including unprotected ones. ?last-known: Add the unprotected guests that " +
+				"this node last listed as running on hosts that no longer respond."},
 		{"GET /v1/unused-disks", apiv1.Viewer, answer(s.unusedDisks),
 			"[]UnusedDisk: List the images and copies on all hosts that no guest runs from. ?domain=NAME: Return only " +
 				"those of this guest."},
