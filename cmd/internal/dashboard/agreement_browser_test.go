@@ -28,8 +28,8 @@ import (
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
-// drawnStates is the number of seeds. Together they must reach everything in mustReach.
-const drawnStates = 24
+// The states of the first seeds are always compared. Those of the others are if they reach more of mustReach.
+const firstSeeds, allSeeds = 24, 200
 
 var mustReach = []string{
 	"healthy cluster", "unhealthy cluster", "lost quorum", "read-only access",
@@ -41,7 +41,7 @@ var mustReach = []string{
 }
 
 // TestViewsAgree draws cluster states, and has the real API server describe each. The dashboard in a browser, the
-// commands in a terminal and the API must show the same counts, conditions and possible actions.
+// commands in a terminal, the metrics and the API must show the same counts, conditions and possible actions.
 func TestViewsAgree(t *testing.T) {
 	c := newCluster(0)
 	x := open(chromium(t), t, c, screen{width: 1440, height: 2400}, "")
@@ -49,8 +49,13 @@ func TestViewsAgree(t *testing.T) {
 	defer node.Close()
 
 	reached := map[string]int{}
-	for seed := range uint64(drawnStates) {
+	for seed := range uint64(allSeeds) {
 		s, metrics := drawStatus(t, rand.New(rand.NewPCG(seed, 1)))
+		kinds := kindsIn(s)
+		isNew := func(kind string) bool { return reached[kind] == 0 && slices.Contains(mustReach, kind) }
+		if seed >= firstSeeds && !slices.ContainsFunc(kinds, isNew) {
+			continue
+		}
 		c.do(func() { c.real = serveStatus(s) })
 		x.do(chromedp.Reload())
 		x.until("the cluster is shown", `document.querySelector('.verdict') !== null`)
@@ -64,7 +69,9 @@ func TestViewsAgree(t *testing.T) {
 			want["marks of "+n.Name] = marks(n.Verdict)
 		}
 		compare(t, seed, "the commands", commands, want)
-		count(reached, s)
+		for _, kind := range kinds {
+			reached[kind]++
+		}
 	}
 
 	t.Logf("reached: %v", reached)
@@ -364,25 +371,22 @@ func column(out, heading, first string) map[string]string {
 	return cells
 }
 
-// count adds the kinds of mustReach that occur in a status.
-func count(reached map[string]int, s apiv1.Status) {
+// kindsIn lists what occurs in a status, in the words of mustReach.
+func kindsIn(s apiv1.Status) (kinds []string) {
 	for kind, occurs := range map[string]bool{
 		"healthy cluster": s.Summary.Healthy, "unhealthy cluster": !s.Summary.Healthy,
 		"lost quorum": s.Leader == "", "read-only access": s.ReadOnly,
 		"guest cut off from its replica": strings.Contains(s.Summary.Outage, "cut off"),
 	} {
 		if occurs {
-			reached[kind]++
+			kinds = append(kinds, kind)
 		}
 	}
-	var kinds []string
 	for _, p := range s.Protections {
 		kinds = append(append(kinds, "guest "+string(p.Verdict.Condition)), buttons(p.Actions)...)
 	}
 	for _, n := range s.Nodes {
 		kinds = append(append(kinds, "host "+string(n.Verdict.Condition)), buttons(n.Actions)...)
 	}
-	for _, kind := range kinds {
-		reached[kind]++
-	}
+	return kinds
 }

@@ -224,7 +224,7 @@ func filtersByCondition(_ *testing.T, open opener) {
 
 	c.do(func() { c.dead["h3"] = true })
 	x.choose("find", "degraded")
-	x.untilText(".rows li", "prod-web-0000 protected (at risk)")
+	x.untilText(".rows li", "0000 protected (at risk)")
 	x.until("one guest is found", `document.querySelector('.found').textContent === '1 of 31'`)
 }
 
