@@ -1555,6 +1555,12 @@ paths:
     get:
       description: 'Required role: viewer.'
       operationId: get-v1-guests
+      parameters:
+        - description: Add the unprotected guests that this node last listed as running on hosts that no longer respond. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: last-known
+          schema:
+            type: string
       responses:
         "200":
           content:
@@ -4789,6 +4795,8 @@ components:
             - type: "null"
         domain:
           type: string
+        last_known:
+          type: boolean
         memory_bytes:
           type: integer
         node:
@@ -4801,6 +4809,8 @@ components:
           type: integer
         uuid:
           type: string
+        verdict:
+          $ref: '#/components/schemas/GuestVerdict'
       type: object
     HostVerdict:
       properties:
