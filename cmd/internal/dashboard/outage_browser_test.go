@@ -190,6 +190,8 @@ func startsFromAStaleCopy(t *testing.T, open opener) {
 	x = open(c, desk, "#guest/web1")
 	x.click("#start")
 	x.untilText("dialog label", "may be corrupt. h1 must be powered off.")
+	x.untilText("dialog .will", "its newest copy is on h1")
+	x.lacks("dialog", "--lose-newer-writes")
 	x.click("#do")
 	x.until("the loss must be accepted first", `document.activeElement.id === 'lose-writes'`)
 	x.click("#lose-writes")

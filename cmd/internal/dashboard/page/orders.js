@@ -225,7 +225,7 @@ export function startGuest(name) {
     });
     const what = start?.possible
       ? [start.host && say`${name} will start on ${start.host}, with all of its writes.`, warningOf(start)]
-      : [start && h('bdi', null, whyNot(start))];
+      : [start && h('bdi', null, whyNot({why: start.why}))]; // The checkbox replaces its advice.
     const fields = stale?.possible && h('label', null, box, ' Accept the loss: ', warningOf(stale));
     return {title, stamp, verb: 'Start guest', what, fields};
   };
