@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
@@ -31,7 +32,17 @@ func (a *Agent) Grow(ctx context.Context, name, user string, q apiv1.GrowRequest
 	if err != nil {
 		return g, err
 	}
-	disks, err := image.Disks(ctx, host, info)
+	list := image.Disks
+	if info.IsOff() {
+		if a.isMoving(name) {
+			return g, apiv1.Failure(apiv1.CodeConflict, "try again afterwards", "the disks of %s are being moved", name)
+		}
+		if err := a.checkOffDisks(ctx, info); err != nil {
+			return g, hosts.Refused(err)
+		}
+		list = a.offDisks.list
+	}
+	disks, err := list(ctx, host, info)
 	if err != nil {
 		return g, err
 	}
@@ -48,6 +59,9 @@ func (a *Agent) Grow(ctx context.Context, name, user string, q apiv1.GrowRequest
 	cause := fmt.Sprintf("%s from %d to %d MiB, asked by %s", g.Disk, g.OldBytes>>20, g.NewBytes>>20, user)
 	if err := a.logAction(ctx, name, core.GrowRequested, cause); err != nil {
 		return g, err
+	}
+	if info.IsOff() {
+		return g, a.growOff(ctx, g)
 	}
 	return g, host.WithDomain(ctx, name, "grow "+g.Disk+" of", func(d *libvirt.Domain) error {
 		return d.BlockResize(g.Disk, g.NewBytes, libvirt.DOMAIN_BLOCK_RESIZE_BYTES)

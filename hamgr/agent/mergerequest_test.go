@@ -87,7 +87,7 @@ func TestRequestedMergeSucceedsOnlyWithoutOverlays(t *testing.T) {
 			l.clear()
 			l.define(fileDisk(l.path))
 		}, "<nil>"},
-		"it has stopped":  {func(l *leftImage) { l.must(l.a.node.Libvirt.Destroy(t.Context(), "web1")) }, "only while it is running"},
+		"it has stopped":  {func(l *leftImage) { l.must(l.a.node.Libvirt.Destroy(t.Context(), "web1")) }, "is still an overlay"},
 		"it is undefined": {func(l *leftImage) { l.clear() }, virt.ErrNoDomain.Error()},
 	} {
 		t.Run(name, func(t *testing.T) {

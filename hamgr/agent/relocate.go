@@ -55,9 +55,13 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 	s := a.node.Cluster.State()
 	target := moveTarget{request: q, protection: s.Ended[name].Index}
 	target.request.Dir = filepath.Clean(q.Dir)
+	info, err := a.node.Libvirt.Inspect(ctx, name)
+	if err != nil {
+		return m, hosts.Refused(err)
+	}
 	if !q.Plan {
 		p, protected := s.Protections[name]
-		if protected && (p.Phase != core.Solo || !p.Alone.After(time.Now()) || a.Stats()[name].Session) {
+		if protected && !info.IsOff() && (p.Phase != core.Solo || !p.Alone.After(time.Now()) || a.Stats()[name].Session) {
 			advice := fmt.Sprintf("run hamgr solo %s first, or hamgr unprotect %[1]s --disks %s", shell.Arg(name),
 				shell.Arg(q.Dir))
 			if q.Merge {
@@ -78,6 +82,12 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 		_ = a.setAside(ctx, name, cmp.Or(p.UUID, s.Ended[name].UUID))
 	}
 
+	if info.IsOff() {
+		if err := a.checkOffDisks(ctx, info); err != nil {
+			return m, hosts.Refused(err)
+		}
+	}
+
 	m = apiv1.DiskMove{Domain: name, Node: a.node.Name}
 	run := a.relocate
 	if q.Merge {
@@ -91,6 +101,9 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 		return m, hosts.Refused(err)
 	}
 
+	if info.IsOff() {
+		run = a.moveOff
+	}
 	spec := jobs.Spec{Guest: name, Key: name}
 	job, err := a.moves.Start(a.ctx, spec, move{target: target, disks: m.Disks}, run)
 	if errors.Is(err, jobs.ErrClosed) {
@@ -165,7 +178,12 @@ func (a *Agent) relocateDisk(
 	if _, err := a.Disks(ctx, guest, &apiv1.DisksRequest{}); err != nil {
 		return err
 	}
+	a.removeRelocated(ctx, guest, d)
+	return nil
+}
+
+// removeRelocated deletes the images that the move of a disk has made obsolete.
+func (a *Agent) removeRelocated(ctx context.Context, guest string, d apiv1.MovedDisk) {
 	image.RemoveRelocated(ctx, a.node.Libvirt, d)
 	a.retireOwn(ctx, guest, d)
-	return nil
 }

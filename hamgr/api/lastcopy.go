@@ -28,7 +28,7 @@ func (s *Server) mayUnprotect(ctx context.Context, p core.Protection) error {
 }
 
 // checkMergeable refuses to end the protection of a guest that is off and has overlays. Only a running guest's overlays
-// are merged, so the images below them would stay outdated, and any host could start it from a shared one.
+// are merged automatically, so the images below them would stay outdated, and any host could start it from a shared one.
 func (s *Server) checkMergeable(ctx context.Context, p core.Protection) error {
 	onShare := p.Shared != "" && !p.CopyShared
 	if !onShare && (!p.Disks || p.Phase != core.Off) || p.Phase == core.Recovering {
@@ -41,6 +41,9 @@ func (s *Server) checkMergeable(ctx context.Context, p core.Protection) error {
 		"To leave its images without those writes, run hamgr unprotect --force " + name
 	g, err := s.host(p.Primary).Disks(ctx, p.Domain, nil)
 	switch {
+	case err == nil && g.MergesWhileOff():
+		return apiv1.Failure(apiv1.CodeConflict, "run hamgr disks "+name+" --merge first",
+			"cannot unprotect %s: its newest writes are in overlays on %s", p.Domain, p.Primary)
 	case err == nil && !g.Running && slices.ContainsFunc(g.Disks, apiv1.DiskFile.IsOverlay):
 		return apiv1.Failure(apiv1.CodeConflict, advice, "cannot unprotect %s while it is off: its newest writes are in "+
 			"overlays on %s, which can be merged only while it runs", p.Domain, p.Primary)

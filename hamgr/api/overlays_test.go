@@ -112,3 +112,16 @@ func TestStoppedGuestIsFoundOnlyByItsSingleDefinition(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppedGuestIsFoundWhereItsProtectionEnded(t *testing.T) {
+	for _, c := range []struct{ last, uuid, want string }{{"h3", "u", "h3"}, {"h3", "namesake", ""}, {"h1", "u", ""}} {
+		w := newWorld(t, "h1", "h1", "h2", "h3")
+		w.nodes["h2"].agent.domains["web1"] = apiv1.DomainInfo{Name: "web1", UUID: c.uuid, State: "shut off"}
+		w.nodes["h3"].agent.domains["web1"] = apiv1.DomainInfo{Name: "web1", UUID: "u", State: "shut off"}
+		st := w.agreed
+		st.Ended = map[string]core.Ended{"web1": {UUID: "u", Primary: c.last}}
+		if got, err := w.nodes["h1"].server.hostOf(t.Context(), st, "web1"); got != c.want || (err == nil) != (c.want != "") {
+			t.Errorf("%+v: got %q and %v", c, got, err)
+		}
+	}
+}

@@ -1,6 +1,6 @@
 package apiv1
 
-// GrowRequest enlarges a disk of a running guest. The guest must be solo, unless DryRun is set.
+// GrowRequest enlarges a disk of a protected guest. The guest must be solo or off, unless DryRun is set.
 type GrowRequest struct {
 	Disk     string `json:"disk"`               // the target, such as vda
 	Bytes    uint64 `json:"bytes"`              // the new size, a multiple of 512

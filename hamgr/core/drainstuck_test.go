@@ -20,6 +20,8 @@ func TestDrainIsStuck(t *testing.T) {
 		"solo, and alone":           {[]edit{solo, withoutH3}, "h1", true},
 		"another guest can leave":   {[]edit{otherGuest("g2", "h1", "", Solo)}, "h1 h2", false},
 		"nothing runs":              {[]edit{otherGuest("g1", "h1", "", Lost)}, "h1", false},
+		"a stopped guest can leave": {[]edit{otherGuest("g2", "h1", "", Off)}, "h1 h2", false},
+		"stopped, and alone":        {[]edit{otherGuest("g1", "h1", "", Off)}, "h1", true},
 		"a lost guest is no help":   {[]edit{otherGuest("g2", "h1", "", Lost)}, "h1 h2", true},
 	} {
 		s := situationAfter(t, c.edits...)

@@ -282,17 +282,26 @@ func (n *mergeNote) redefine(ctx context.Context, h *virt.Host, image Image, blo
 			return err
 		}
 	}
-	if err := durable.SyncDir(libvirtDefinitions); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := flushDefinitions(); err != nil {
 		return err
 	}
+	return changeRecord(ctx, h, n.Guest, func(r *diskRecord) { r.replace(n.Target, image, replaced, n.Base) })
+}
 
-	return changeRecord(ctx, h, n.Guest, func(r *diskRecord) {
-		if replaced(r.Disks[n.Target].Path) {
-			r.Disks[n.Target] = image
-		}
-		isImage := func(path string) bool { return path == image.Path || path == n.Base }
-		r.Older, r.Undecided = slices.DeleteFunc(r.Older, isImage), slices.DeleteFunc(r.Undecided, isImage)
-	})
+// replace makes an image a disk's newest, if isReplaced accepts the path of the present one. aliases are its other names.
+func (r *diskRecord) replace(target string, image Image, isReplaced func(path string) bool, aliases ...string) {
+	if present, found := r.Disks[target]; found && isReplaced(present.Path) {
+		r.Disks[target] = image
+	}
+	isImage := func(path string) bool { return path == image.Path || slices.Contains(aliases, path) }
+	r.Older, r.Undecided = slices.DeleteFunc(r.Older, isImage), slices.DeleteFunc(r.Undecided, isImage)
+}
+
+func flushDefinitions() error {
+	if err := durable.SyncDir(libvirtDefinitions); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // libvirtDefinitions is where libvirt stores definitions. It flushes each file, but not the directory. Tests

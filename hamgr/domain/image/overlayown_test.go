@@ -50,8 +50,13 @@ func TestOnlyTheRunningGuestItselfReturns(t *testing.T) {
 	must(t, errors.Join(g.Destroy(), g.runReturn(t.Context(), 0)))
 	g.wantMergesUnlocked()
 
-	_, err := PlanReturn(t.Context(), g.host, g.inspect())
-	wantError(t, err, "only while it is running")
+	if plan, err := PlanReturn(t.Context(), g.host, g.inspect()); len(plan) != 1 {
+		t.Errorf("got %v and %v for a guest that is off, want a plan", plan, err)
+	}
+	crashed := g.inspect()
+	crashed.State = "crashed"
+	_, err := PlanReturn(t.Context(), g.host, crashed)
+	wantError(t, err, "only while it is running or off")
 }
 
 func TestNoPlanForAMergeThatCannotBeExamined(t *testing.T) {

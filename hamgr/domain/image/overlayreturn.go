@@ -114,8 +114,8 @@ func PlanReturn(ctx context.Context, h *virt.Host, i virt.Info) (plan []apiv1.Mo
 		return nil, err
 	}
 	for _, o := range overlays {
-		if !i.Running() {
-			return nil, fmt.Errorf("%s is %s; its overlays can be merged only while it is running", i.Name, i.State)
+		if !i.Running() && !i.IsOff() {
+			return nil, fmt.Errorf("%s is %s; its overlays can be merged only while it is running or off", i.Name, i.State)
 		}
 		if err := o.checkLossless(ctx, h, i.UUID); err != nil {
 			return nil, fmt.Errorf("cannot merge into %s: %w", o.own.Path, err)
@@ -138,7 +138,7 @@ type Return struct {
 	Limit time.Duration
 	// Progress may be nil.
 	Progress func(target string, done, total uint64)
-	// Commit takes the place of QEMU's block job in a test that has no QEMU. It is nil otherwise.
+	// Commit takes the place of the block job if the guest has no QEMU, because it is off or in a test.
 	Commit func(target string, beforePivot func() error, afterPivot func()) error
 }
 

@@ -13,9 +13,13 @@ func Relocate(
 	ctx context.Context, h *virt.Host, name string, m apiv1.MovedDisk, progress func(done, total uint64),
 ) error {
 	r := relocation{host: h, guest: name, move: m, disk: newLibvirtDisk(h, name, m.Target, progress)}
-	err := r.run(ctx)
-	if m.Pool != "" && !isVolume(m) { // Then libvirt's tools show the new file.
+	defer showInPool(ctx, h, m)
+	return r.run(ctx)
+}
+
+// showInPool lets libvirt's tools show the new file of a move.
+func showInPool(ctx context.Context, h *virt.Host, m apiv1.MovedDisk) {
+	if m.Pool != "" && !isVolume(m) {
 		_ = withPool(ctx, h, m.Pool, func(p storagePool) error { return p.Refresh(0) })
 	}
-	return err
 }

@@ -42,6 +42,7 @@ type claim struct {
 	To     string       `json:"to"`
 	Pool   string       `json:"pool,omitempty"` // only for a volume
 	ID     storageid.ID `json:"id,omitzero"`    // zero unless hamgr has created To
+	Off    bool         `json:"off,omitempty"`  // Run is that of a stand-in, whose jobs cannot switch the guest
 }
 
 func claimDir(h *virt.Host) string { return filepath.Join(h.Images.Own, "moves") }
@@ -98,7 +99,7 @@ func (c claim) abandon(ctx context.Context, h *virt.Host, now diskState, watched
 // provesUnused reports whether the claim alone shows that the image is hamgr's, and that the guest never ran from it.
 // After a restart of the guest it does not, because a user may have completed the job with virsh.
 func (c claim) provesUnused(now diskState) bool {
-	return c.ID.Distinct() && c.Run != "" && now.run == c.Run && SameImage(now.source, c.From)
+	return c.ID.Distinct() && (c.Off || c.Run != "" && now.run == c.Run) && SameImage(now.source, c.From)
 }
 
 func (c claim) leftBehind() error {

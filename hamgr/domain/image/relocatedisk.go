@@ -19,6 +19,7 @@ type relocation struct {
 	guest string
 	move  apiv1.MovedDisk
 	disk  guestDisk
+	off   bool // the disk is that of a stand-in
 
 	claim    claim
 	recorded bool        // the claim may be on disk
@@ -73,7 +74,7 @@ func (r *relocation) run(ctx context.Context) error {
 
 // prepare creates and claims the new image, or finds the claim of a copy in progress.
 func (r *relocation) prepare(ctx context.Context) (newImage, error) {
-	r.claim = claim{Guest: r.guest, Target: r.move.Target, To: r.move.To}
+	r.claim = claim{Guest: r.guest, Target: r.move.Target, To: r.move.To, Off: r.off}
 	if isVolume(r.move) {
 		r.claim.Pool = r.move.Pool
 	}

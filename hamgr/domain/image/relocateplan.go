@@ -25,15 +25,18 @@ func PlanMove(ctx context.Context, h *virt.Host, name string, q apiv1.DiskMoveRe
 	if err != nil {
 		return nil, err
 	}
-	if !i.Running() {
-		return nil, fmt.Errorf("%s is %s; its disks can be moved only while it is running", name, i.State)
+	list := Disks
+	if i.IsOff() {
+		list = DisksOff
+	} else if !i.Running() {
+		return nil, fmt.Errorf("%s is %s; its disks can be moved only while it is running or off", name, i.State)
 	}
 	to, err := findDestination(ctx, h, name, q)
 	if err != nil {
 		return nil, err
 	}
 	to.freePlaceholders(ctx, i.UUID, origins)
-	disks, err := Disks(ctx, h, i)
+	disks, err := list(ctx, h, i)
 	if err != nil {
 		return nil, err
 	}

@@ -125,7 +125,7 @@ func TestMovePlanChoosesAmongSeveralDisks(t *testing.T) {
 	}
 }
 
-func TestMoveIsPlannedOnlyForARunningGuestAndAKnownDestination(t *testing.T) {
+func TestMoveIsPlannedOnlyForAKnownGuestAndDestination(t *testing.T) {
 	h := moveHost(t)
 	d := startGuest(t, h, fileDisk("vda", "/a.raw"))
 	plan := func(guest, dir string) error {
@@ -136,7 +136,9 @@ func TestMoveIsPlannedOnlyForARunningGuestAndAKnownDestination(t *testing.T) {
 	wantError(t, plan("mover", "missing"), "no active pool")
 	wantError(t, plan("mover", t.TempDir()), "not supported") // The test driver has no QEMU.
 	must(t, d.Destroy())
-	wantError(t, plan("mover", t.TempDir()), "only while it is running")
+	if err := plan("mover", t.TempDir()); err == nil || strings.Contains(err.Error(), "only while") {
+		t.Errorf("got %v for a guest that is off, want an attempt to open its missing image", err)
+	}
 }
 
 func TestIncompleteMirrorIsNoCopyInProgress(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 // RehearsalName is the name of a rehearsal in libvirt.
 const RehearsalName = "hamgr-rehearsal"
 
-// Guests lists the guests of this host, including those that are off. It omits standbys and rehearsals.
+// Guests lists the guests of this host, including those that are off. It omits standbys, rehearsals and stand-ins.
 func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 	return CollectDomains(ctx, h, 0, func(d *libvirt.Domain) (g apiv1.HostGuest, ok bool) {
 		state, err := stateOf(d)
@@ -24,7 +24,7 @@ func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 			return g, false
 		}
 		name, err := d.GetName()
-		if err != nil {
+		if err != nil || StandsInFor(name) != "" {
 			return g, false
 		}
 		if state.mayBeStandby() || name == RehearsalName { // A rehearsal runs, but keeps the mark of a standby.
@@ -50,11 +50,11 @@ func (h *Host) Guests(ctx context.Context) ([]apiv1.HostGuest, error) {
 	})
 }
 
-// Running returns the names of the active domains, including paused ones. It omits waiting standbys.
+// Running returns the names of the active domains, including paused ones. It omits waiting standbys and stand-ins.
 func (h *Host) Running(ctx context.Context) ([]string, error) {
 	return CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (string, bool) {
 		info, err := InspectDomain(d)
-		return info.Name, err == nil && info.State != stateWaiting
+		return info.Name, err == nil && info.State != stateWaiting && StandsInFor(info.Name) == ""
 	})
 }
 

@@ -29,9 +29,9 @@ If a guest is redefined with outdated files, --use-newest corrects that. --keep-
 after a restore. If hamgr cannot tell which are newer, it waits for one of these flags. If an image has changed below
 its overlay, --keep-older continues from the image alone, and keeps the overlay.
 
---move copies hamgr's raw files to new files, logical volumes or RBD images while the guest runs, with their original
-names and formats. It replaces a set-aside image of that name, unless that has snapshots or writes that exist nowhere
-else. With --disk, it also moves your own image, and keeps the original.`,
+--move copies hamgr's raw files to new files, logical volumes or RBD images while the guest runs or is off, with their
+original names and formats. It replaces a set-aside image of that name, unless that has snapshots or writes that
+exist nowhere else. With --disk, it also moves your own image, and keeps the original.`,
 		Example: "  hamgr disks\n  hamgr disks web1 --keep h2\n" +
 			"  hamgr disks web1 --merge\n  hamgr disks web1 --move ssd --disk vda --format qcow2",
 		Args: func(cmd *cobra.Command, args []string) error {

@@ -8,18 +8,19 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 func (a *app) grow() *cobra.Command {
 	job := soloJob{app: a, period: 2 * time.Minute}
 	c := &cobra.Command{
 		Use: "grow <guest> <disk> <size>", Args: cobra.ExactArgs(3),
-		Short: "Enlarge a disk of a running guest, wherever it runs",
-		Long: `Enlarge a disk of a running, protected guest. The size is the new total, or with + the space to add, in
+		Short: "Enlarge a disk of a guest, wherever it is",
+		Long: `Enlarge a disk of a protected guest. The size is the new total, or with + the space to add, in
 M, G or T (powers of 1024). Afterwards, grow the partition and the file system in the guest.
 
-The guest cannot fail over until its memory has been copied again. Its disks are not copied again, unless it has
-overlays on shared storage.`,
+A running guest cannot fail over until its memory has been copied again. Its disks are not copied again, unless it has
+overlays on shared storage. A stopped guest stays off, and has one current copy until its replica has been compared.`,
 		Example:           "  hamgr grow web1 vda 40G\n  hamgr grow web1 vda +10G",
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -63,6 +64,12 @@ func (j *soloJob) grow(cmd *cobra.Command, q apiv1.GrowRequest) (g apiv1.Growth,
 		return g, err
 	}
 	q = apiv1.GrowRequest{Disk: q.Disk, Bytes: g.NewBytes}
+	if p.Phase == core.Off {
+		if err = send(); err == nil {
+			j.awaitSecondCopy(ctx, p.Protection)
+		}
+		return g, err
+	}
 	err = j.during(ctx, p.Protection, send)
 	return g, withoutSoloStatus(err)
 }

@@ -115,7 +115,7 @@ func TestUnprotectMergesTheOverlaysOfARunningGuest(t *testing.T) {
 		want   string
 	}{
 		"it runs":         {"", []any{on(true, overlay), on(true, image)}, mergedDisk, 1, ended + "vda of web1 is /a on h1 (raw)\n"},
-		"it is off":       {"", []any{on(false, overlay)}, mergedDisk, 0, ended + "Its overlays have not been merged into its own images. Start it on h1 to merge them.\n"},
+		"it is off":       {"", []any{on(false, overlay)}, mergedDisk, 0, ended + "Its overlays have not been merged into its own images. Start it on h1, or run hamgr disks web1 --merge.\n"},
 		"it has none":     {"", []any{on(true, image)}, mergedDisk, 0, ended},
 		"the merge fails": {"", []any{on(true, overlay)}, apiv1.Failure(apiv1.CodeFailed, "", "it is full"), 1, ""},
 		"nothing to move": {

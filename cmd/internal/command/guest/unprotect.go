@@ -24,7 +24,7 @@ func (a *app) unprotect() *cobra.Command {
 changed.
 
 After a failover or a move, a guest runs from hamgr's raw files. --disks moves them as hamgr disks --move does, and
-overwrites no other files. A guest with overlays must be running, so that they can be merged.`,
+overwrites no other files. A guest with overlays on shared storage must be running, so that they can be merged.`,
 		ValidArgsFunction: a.CompleteProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -78,7 +78,7 @@ func (a *app) unprotectOne(cmd *cobra.Command, guest string, force bool, move ap
 		}
 	}
 
-	p, err := a.Client().Unprotect(cmd.Context(), guest, force)
+	p, err := a.mergeAndUnprotect(cmd.Context(), guest, force)
 	if err != nil {
 		return err
 	}
@@ -113,6 +113,23 @@ func (a *app) unprotectOne(cmd *cobra.Command, guest string, force bool, move ap
 			a.showLeftBehind(cmd.Context(), w, p.Domain, apiv1.UnusedSetAside)
 		}
 	})
+}
+
+// mergeAndUnprotect ends a protection. If a guest that is off has overlays on top of its own images, it merges them first.
+func (a *app) mergeAndUnprotect(ctx context.Context, guest string, force bool) (core.Protection, error) {
+	p, err := a.Client().Unprotect(ctx, guest, force)
+	if !command.HasCode(err, apiv1.CodeConflict) {
+		return p, err
+	}
+	asking, cancel := context.WithTimeout(ctx, command.ResponseTimeout)
+	defer cancel()
+	if g, _ := a.Client().Disks(asking, guest, nil); !g.MergesWhileOff() { // Without an answer, the refusal stands.
+		return p, err
+	}
+	if _, err := a.moveDisks(ctx, guest, apiv1.DiskMoveRequest{Merge: true}); err != nil {
+		return p, fmt.Errorf("%s stays protected, because its overlays were not merged: %w", guest, err)
+	}
+	return a.Client().Unprotect(ctx, guest, force)
 }
 
 // returnToOwnImages merges the overlays on top of a running guest's own images. If its host does not respond, that host
@@ -160,7 +177,8 @@ func (a *app) showDisksInDiskDir(ctx context.Context, w io.Writer, guest string)
 	defer cancel()
 	g, _ := a.Client().Disks(ctx, guest, nil)
 	if slices.ContainsFunc(g.Disks, apiv1.DiskFile.IsOverOwnImage) {
-		fmt.Fprintf(w, "Its overlays have not been merged into its own images. Start it on %s to merge them.\n", g.Node)
+		fmt.Fprintf(w, "Its overlays have not been merged into its own images. Start it on %s, or run hamgr disks %s --merge.\n",
+			g.Node, shell.Arg(guest))
 	}
 	// Keep only the raw images that hamgr has created (Own). Its other files are overlays, which are merged.
 	images := slices.DeleteFunc(g.Disks, func(d apiv1.DiskFile) bool { return !d.Own || d.Format != "raw" })
