@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -86,7 +87,7 @@ func guestEntry(stored core.State, of core.Protection, stats map[string]map[stri
 	}
 	if x, ok := stats[p.Primary][p.Domain]; ok {
 		replica := stats[p.Backup][p.Domain]
-		x.ReplicaDisk, x.Seed = replica.ReplicaDisk, replica.Seed
+		x.ReplicaDisk, x.Seed = replica.ReplicaDisk, cmp.Or(replica.Seed, x.Seed) // The primary copies a guest that is off.
 		p.Stats = &x
 	}
 	return p
