@@ -3,6 +3,7 @@
 package testbed
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -166,4 +167,25 @@ func TestStoppedGuestWithoutDisksMoves(t *testing.T) {
 	tell(t, b, "h1", "move", "g1", "h3")
 	tell(t, b, "h1", "start", "g1")
 	runsOn(t, b, "h3")
+}
+
+// TestStoppedGuestMovesWithItsOverlay sends only the overlay of a disk on shared storage.
+func TestStoppedGuestMovesWithItsOverlay(t *testing.T) {
+	b := useShared(t)
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart", "--overlay")
+	r := &recordClient{Bed: b}
+	r.quiet(t)
+	r.tell(t)
+	p := endedWhole(t, b)
+	p.Backup = p.Spare.Node
+	to := thirdHost(p)
+
+	tell(t, b, "h1", "move", "g1", to)
+	awaitSecondCopy(t, b, to, b.hosts...)
+	wantOnlyCopies(t, b, p.Generation)
+	onHost(t, b, to, fmt.Sprintf("[ $(du -sm $(virsh domblklist g1 | awk '/vda/ {print $2}') | cut -f1) -lt %d ]", unused/2))
+	tell(t, b, "h1", "start", "g1")
+	r.check(t)
+	protectedNow(t, b)
+	b.endDisks(t)
 }
