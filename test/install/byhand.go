@@ -107,9 +107,12 @@ func (r reader) seeFailover() error {
 }
 
 // protectStopped protects a guest that never runs.
-const protectStopped = `cat >/tmp/stopped.xml <<EOF && virsh -q define /tmp/stopped.xml && hamgr protect stopped --mode restart
-<domain type="qemu"><name>stopped</name><memory unit="MiB">32</memory><os><type>hvm</type></os></domain>
-EOF`
+const protectStopped = `truncate -s 1M /var/lib/libvirt/images/stopped.raw && cat >/tmp/stopped.xml <<EOF &&
+<domain type="qemu"><name>stopped</name><memory unit="MiB">32</memory><os><type>hvm</type></os><devices>
+<disk type="file"><source file="/var/lib/libvirt/images/stopped.raw"/><target dev="vda" bus="virtio"/></disk>
+</devices></domain>
+EOF
+virsh -q define /tmp/stopped.xml && hamgr protect stopped --mode restart`
 
 // alarming matches the lines that the removal of the package must not print. dpkg's own warnings do not count.
 var alarming = regexp.MustCompile(`(?im)^(hamgr|error|warning):.*|.*(quorum|no leader|may be running|no guest was released).*`)
