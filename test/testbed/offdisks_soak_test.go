@@ -67,6 +67,14 @@ func TestDisksOfAStoppedGuest(t *testing.T) {
 	r.quiet(t)
 	r.tell(t)
 
+	// The move may complete before the start, but must neither prevent it nor lose anything.
+	p = endedWhole(t, b)
+	t.Log(saidOn(t, b, p.Primary, "hamgr disks g1 --move "+images+" --disk vdb 2>&1 & "+
+		"while kill -0 $! && ! virsh list --name | grep -q hamgr-disks; do :; done; hamgr start g1 && wait"))
+	r.check(t)
+	onHost(t, b, p.Primary, "! virsh list --name | grep hamgr-disks")
+	r.quiet(t)
+
 	p = endedWhole(t, b)
 	t.Log(tell(t, b, "h1", "disks", "g1", "--move", images, "--disk", "vda"))
 	onHost(t, b, p.Primary, "virsh domblklist g1 | grep 'vda *"+images+"/g1-vda.qcow2'")
