@@ -22,7 +22,7 @@ build: deps ## build out/bin/hamgr
 	$(GO) build -o $(OUT)/bin/hamgr ./cmd/hamgr
 
 VERSION ?= 0.1.$(shell git rev-list --count HEAD 2>/dev/null || echo 0)
-NFPM    := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.3
+NFPM    := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
 GOTESTSUM := gotest.tools/gotestsum@v1.13.0
 
 RELEASE := -trimpath -ldflags "-s -w -X main.release=$(VERSION)"
@@ -152,7 +152,7 @@ reference: ## regenerate docs/reference and the samples in docs/status.md, and t
 # The linter ignores code that is older than BASELINE, the first release. A shallow clone fetches that commit.
 # The newest release is named in test/internal/release.
 BASELINE := 5c5411b5827c1df3de019bbddb950dca851924b4
-LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 PURE     := ./hamgr/core ./hamgr/agent/jobs ./hamgr/agent/protocol ./detector/judge ./detector/lease ./storage/wire
 
 lint: deps ## lint code changed since the baseline release, and run the race detector

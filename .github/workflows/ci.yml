@@ -30,7 +30,7 @@ jobs:
             --volume /dev:/dev --volume /lib/modules:/lib/modules:ro \
             --volume /tmp --volume /var/cache --volume /root/.cache \
             --volume "$PWD:/src" --workdir /src \
-            golang:1.26-bookworm \
+            golang:1.27-bookworm \
             sh -c 'git config --global --add safe.directory /src && .ci/run'
 
       - name: Collect logs

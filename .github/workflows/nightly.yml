@@ -36,7 +36,7 @@ jobs:
             --volume /dev:/dev --volume /lib/modules:/lib/modules:ro \
             --volume /tmp --volume /var/cache --volume /root/.cache \
             --volume "$PWD:/src" --workdir /src \
-            golang:1.26-bookworm \
+            golang:1.27-bookworm \
             sh -c 'git config --global --add safe.directory /src && make test-deps soak FOR=5h'
 
       - uses: actions/cache/save@v5
@@ -60,7 +60,7 @@ jobs:
   # Looks for known vulnerabilities in the code that the programs can reach. It needs the network, so make lint cannot do it.
   vulnerabilities:
     runs-on: ubuntu-24.04
-    container: golang:1.26-bookworm # Releases are built in this image.
+    container: golang:1.27-bookworm # Releases are built in this image.
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v5

@@ -41,7 +41,7 @@ func TestSave(t *testing.T) {
 func TestMutateFindsAnUntestedFlush(t *testing.T) {
 	t.Chdir(t.TempDir())
 	write := func(name, text string) { check.Must(t, os.WriteFile(name, []byte(text), 0o600)) }
-	write("go.mod", "module disk\ngo 1.26\n")
+	write("go.mod", "module disk\ngo 1.27\n")
 	write("disk.go", committed)
 	var tree string
 	for _, args := range [][]string{{"init"}, {"add", "."}, {"write-tree"}} {
