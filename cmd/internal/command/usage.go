@@ -37,10 +37,12 @@ var expectedValue = map[string]string{
 // plainUsageError rewords an error that cobra or pflag returned for command c. Other errors are returned unchanged.
 func plainUsageError(c *cobra.Command, err error) error {
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		want := "must be " + expectedValue[e.GetFlag().Value.Type()]
-		// For an unlisted type or a value that is out of range, the parser's own message is more precise.
-		if want == "must be " || errors.Is(e, strconv.ErrRange) {
+		kind := e.GetFlag().Value.Type()
+		want := "must be " + expectedValue[kind]
+		if expectedValue[kind] == "" {
 			want = strings.TrimPrefix(rootCause(e).Error(), "value ")
+		} else if outOfRange(kind, e.GetValue()) {
+			want = "out of range"
 		}
 		return fmt.Errorf("invalid --%s %q: %s", e.GetFlag().Name, e.GetValue(), want)
 	}
@@ -74,6 +76,18 @@ func plainUsageError(c *cobra.Command, err error) error {
 		return fmt.Errorf("missing required flag --%s", strings.ReplaceAll(m[1], `", "`, " and --"))
 	}
 	return err
+}
+
+// outOfRange reports whether a value is a number that does not fit its type of flag. pflag's error does not tell.
+func outOfRange(kind, value string) bool {
+	var err error
+	switch kind {
+	case "int", "int64":
+		_, err = strconv.ParseInt(value, 0, 64)
+	case "uint", "uint64":
+		_, err = strconv.ParseUint(value, 0, 64)
+	}
+	return errors.Is(err, strconv.ErrRange)
 }
 
 // unknownWord reports a quoted word that is neither a subcommand nor an argument of c.

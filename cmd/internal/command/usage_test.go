@@ -12,6 +12,8 @@ func TestUsageErrorsArePlain(t *testing.T) {
 	for want, args := range map[string][]string{
 		`invalid --max-pause "ten": must be a whole number`:        {"protect", "x", "--max-pause", "ten"},
 		`invalid --max-pause "99999999999999999999": out of range`: {"protect", "x", "--max-pause", "99999999999999999999"},
+		`invalid --rate "99999999999999999999": out of range`:      {"verify", "x", "--rate", "99999999999999999999"},
+		`invalid --rate "-1": must be a whole number that is not`:  {"verify", "x", "--rate", "-1"},
 		`invalid --timeout "5": must be a duration with a unit`:    {"drain", "h1", "--timeout", "5"},
 		`invalid --wait "maybe": must be true or false`:            {"protect", "x", "--wait=maybe"},
 		`unknown flag: --bakup; did you mean --backup?`:            {"protect", "x", "--bakup", "h2"},
