@@ -29,7 +29,7 @@ func flagGroups(c *cobra.Command, columns int) string {
 		title, names, _ := strings.Cut(line, ":")
 		var group pflag.FlagSet
 		for _, name := range strings.Fields(names) {
-			group.AddFlag(c.Flag(name))
+			group.AddFlag(forHelp(c.Flag(name)))
 			grouped[name] = true
 		}
 		fmt.Fprintf(&help, "%s:\n%s\n", title, group.FlagUsagesWrapped(columns))
@@ -38,8 +38,19 @@ func flagGroups(c *cobra.Command, columns int) string {
 	var others pflag.FlagSet
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if !grouped[f.Name] {
-			others.AddFlag(f)
+			others.AddFlag(forHelp(f))
 		}
 	})
 	return help.String() + "Flags:\n" + others.FlagUsagesWrapped(columns)
+}
+
+// forHelp returns a switch without its method IsBoolFlag, for which pflag would append "[=true|false]" to its name.
+// Other flags are returned as they are.
+func forHelp(f *pflag.Flag) *pflag.Flag {
+	if f.Value.Type() != "bool" {
+		return f
+	}
+	plain := *f
+	plain.Value = struct{ pflag.Value }{f.Value}
+	return &plain
 }

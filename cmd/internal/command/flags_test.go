@@ -1,0 +1,26 @@
+package command
+
+import (
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+func TestHelpShowsSwitchesWithoutAValue(t *testing.T) {
+	c := &cobra.Command{}
+	c.Flags().BoolP("yes", "y", false, "ask nothing")
+	c.Flags().Bool("wait", true, "wait for it")
+	c.Flags().Int("rate", 0, "how fast")
+	GroupFlags(c, "Consent", "yes")
+
+	const want = `Consent:
+  -y, --yes   ask nothing
+
+Flags:
+      --rate int   how fast
+      --wait       wait for it (default true)
+`
+	if got := flagGroups(c, 80); got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
