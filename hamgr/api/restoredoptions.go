@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
@@ -10,7 +11,8 @@ import (
 )
 
 // useRestoredOptions gives a restored guest the options from its backup, as far as the request omits them. It leaves out
-// the hosts and guests that this cluster cannot use, because the backup may be older than the cluster.
+// the hosts and guests that this cluster cannot use, because the backup may be older than the cluster. It takes no
+// consent to risks: a backup is not trusted, and the guest may now have other hosts and other storage.
 func (a *admission) useRestoredOptions() (err error) {
 	if a.info.Restored == nil {
 		return nil
@@ -27,9 +29,7 @@ func (a *admission) useRestoredOptions() (err error) {
 		return problem == nil
 	}
 
-	pinned := a.p
-	pinned.Pinned = saved.Backup
-	if q.Backup == "" && omits("backup") && usable("backup", saved.Backup, checkPinned(a.st, pinned)) {
+	if q.Backup == "" && omits("backup") && usable("backup", saved.Backup, a.checkRestoredPin(saved.Backup)) {
 		q.Backup = saved.Backup
 	}
 	if q.Prefer == "" && omits("prefer") && usable("prefer", saved.Prefer, checkPrefer(a.st, saved.Prefer)) {
@@ -65,13 +65,23 @@ func (a *admission) useRestoredOptions() (err error) {
 	if len(q.Unbuffered) == 0 && omits("unbuffered") {
 		q.Unbuffered = saved.Unbuffered
 	}
-	if len(q.Accept) == 0 && omits("accept") {
-		q.Accept = saved.Accept
-	}
 
 	a.p, err = a.policyOf(*q, a.st)
 	a.p.Primary = primary
 	return err
+}
+
+// checkRestoredPin returns why the guest cannot keep its backup host. The loss of that host often led to the restore.
+func (a *admission) checkRestoredPin(host string) error {
+	pinned := a.p
+	pinned.Pinned = host
+	if err := checkPinned(a.st, pinned); err != nil || host == "" {
+		return err
+	}
+	if down, _ := a.View().Dead(host); down {
+		return fmt.Errorf("%s is down", host)
+	}
+	return nil
 }
 
 // fill replaces a zero value with saved, if it is zero because it was omitted.

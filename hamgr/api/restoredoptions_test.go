@@ -44,14 +44,16 @@ func TestRestoredOptionsFillWhatIsOmitted(t *testing.T) {
 	}
 	defaults := apiv1.ProtectRequest{Domain: "web1", Explicit: apiv1.OptionKeys(apiv1.AllOptions())}
 	command := apiv1.ProtectRequest{Domain: "web1", Mode: core.Buffer, OnLoss: core.OnLossStop, Explicit: []string{}}
-	filled := saved
+	withoutConsent := saved
+	withoutConsent.Accept = nil
+	filled := withoutConsent
 	filled.Explicit = command.Explicit
 	typed := others
 	typed.Explicit = []string{"mode", "on_loss"}
 
 	w := restoredWorld(t, saved)
 	for _, c := range [][2]apiv1.ProtectRequest{
-		{{Domain: "web1"}, saved}, {others, others}, {defaults, defaults}, {command, filled}, {typed, typed},
+		{{Domain: "web1"}, withoutConsent}, {others, others}, {defaults, defaults}, {command, filled}, {typed, typed},
 	} {
 		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c[0], info: apiv1.DomainInfo{Restored: &saved}}
 		check.Must(t, a.useRestoredOptions())
@@ -85,5 +87,29 @@ func TestRestoredGuestIsProtectedWhileItBoots(t *testing.T) {
 		if !strings.Contains(p.Warning, want) {
 			t.Errorf("got the warning %q, want %q", p.Warning, want)
 		}
+	}
+}
+
+func TestBackupGivesNoConsent(t *testing.T) {
+	w := riskyWorld(t, core.RiskLocalNetwork)
+	info := w.nodes["h1"].agent.domains["web1"]
+	info.Restored = &apiv1.ProtectRequest{Accept: core.Risks}
+	w.nodes["h1"].agent.domains["web1"] = info
+
+	if _, err := w.protectWeb1(t.Context(), core.Buffer); !isCode(err, apiv1.CodeRefused) {
+		t.Fatalf("got %v, want a refusal for lack of consent", err)
+	}
+	_, err := w.protectWeb1(t.Context(), core.Buffer, core.RiskLocalNetwork)
+	check.Must(t, err)
+}
+
+func TestRestoredGuestOutlivesItsPinnedHost(t *testing.T) {
+	w := restoredWorld(t, apiv1.ProtectRequest{Backup: "h3"})
+	w.set(func() { w.dead["h3"], w.live["h3"] = true, "silent" })
+
+	p, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
+	check.Must(t, err)
+	if p.Backup != "h2" || p.Pinned != "" || !strings.Contains(p.Warning, "--backup h3 from the backup of web1 is left out: h3 is down") {
+		t.Errorf("got %+v, want a replica on h2, and a warning about h3", p)
 	}
 }
