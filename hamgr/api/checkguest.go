@@ -50,8 +50,8 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 		return nil, err
 	}
 	rows := []apiv1.CheckResult{{Name: apiv1.GuestRow(domain), OK: true, Detail: summary}}
-	if q.Mode != "" {
-		rows = append(rows, apiv1.CheckResult{Name: apiv1.ModeRow, OK: true, Detail: "checked for " + string(q.Mode) + " mode"})
+	if mode := a.q.Mode; mode != "" { // It may come from the guest's backup.
+		rows = append(rows, apiv1.CheckResult{Name: apiv1.ModeRow, OK: true, Detail: "checked for " + string(mode) + " mode"})
 	}
 	rows = append(rows, a.rows(ctx, refusal)...)
 	if a.p.Mode == p.Mode {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -111,5 +112,14 @@ func TestRestoredGuestOutlivesItsPinnedHost(t *testing.T) {
 	check.Must(t, err)
 	if p.Backup != "h2" || p.Pinned != "" || !strings.Contains(p.Warning, "--backup h3 from the backup of web1 is left out: h3 is down") {
 		t.Errorf("got %+v, want a replica on h2, and a warning about h3", p)
+	}
+}
+
+func TestCheckNamesTheRestoredMode(t *testing.T) {
+	w := restoredWorld(t, apiv1.ProtectRequest{Mode: core.Checkpoint})
+	rows, err := w.client("h1").CheckGuestWith(t.Context(), "web1", client.CheckOptions{})
+	check.Must(t, err)
+	if !slices.ContainsFunc(rows, func(r apiv1.CheckResult) bool { return r.Detail == "checked for checkpoint mode" }) {
+		t.Errorf("got %+v, want a row with the mode from the backup", rows)
 	}
 }

@@ -33,8 +33,12 @@ func TestProtect(t *testing.T) {
 	plain := n.Answers["POST /v1/protections"]
 	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: commandtest.Protection(core.Syncing, 1, nil).Protections[0].Protection, Warning: "its locks are lost"}}
 	n.Want(t, 0, "web1 is syncing", "warning: its locks are lost\n", "protect", "web1", "--wait=false")
-	n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: syncing.Protections[0].Protection, Restored: true}}
-	n.Want(t, 0, "web1 is syncing", "web1 keeps the options from its backup", "protect", "web1", "--wait=false")
+	restored := apiv1.Protected{Protection: syncing.Protections[0].Protection, Restored: true}
+	restored.Mode, restored.Unbuffered = core.Checkpoint, []string{"bfd"}
+	n.Answers["POST /v1/protections"] = []any{restored}
+	for _, want := range []string{"web1 keeps the options from its backup", "uses checkpoint mode", "warning: web1 sends bfd without"} {
+		n.Want(t, 0, "web1 is syncing", want, "protect", "web1", "--wait=false")
+	}
 	n.Answers["POST /v1/protections"] = plain
 	n.Want(t, 0, "web1 is syncing", "", "protect", "web1", "--wait=false", "--probe", "tcp://web1:80", "--probe-timeout", "3s")
 	if got := n.Asked[len(n.Asked)-1]; !strings.Contains(got, `"probe":{"url":"tcp://web1:80","interval_ms":2000,"timeout_ms":3000,"failures":3}`) {

@@ -26,8 +26,11 @@ func (a *app) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 	if err != nil {
 		return err
 	}
+	unbuffered := q.Unbuffered
 	if response.Restored {
-		fmt.Fprintf(a.ErrOut, "%s keeps the options from its backup, apart from those that you have set.\n", q.Domain)
+		unbuffered = response.Unbuffered
+		fmt.Fprintf(a.ErrOut, "%s keeps the options from its backup, apart from those that you have set, and uses %s mode. "+
+			"To list them, run hamgr status %s -o yaml\n", q.Domain, response.Mode, shell.Arg(q.Domain))
 	}
 	showDifferences(a.ErrOut, q.Domain, response.Differences)
 	if response.Warning != "" { // printed last, where the user will see it
@@ -38,7 +41,7 @@ func (a *app) protectOne(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptio
 	if p.WasOff && q.Resets(p, givenOptions(cmd, q)) {
 		return a.changeOptions(cmd, q, o, core.ErrAlreadyProtected)
 	}
-	warnOfUnbuffered(a.ErrOut, q.Domain, q.Unbuffered)
+	warnOfUnbuffered(a.ErrOut, q.Domain, unbuffered)
 	syncExpected := p.Phase == core.Syncing || (!p.WasOff && p.Phase != core.Off)
 	if o.wait && syncExpected {
 		p.Pinned = cmp.Or(p.Pinned, q.Backup)
