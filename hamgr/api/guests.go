@@ -43,6 +43,9 @@ func withoutCopies(st core.State, all []apiv1.HostGuest) []apiv1.HostGuest {
 		if protectedElsewhere || runsElsewhere {
 			continue
 		}
+		if e := st.Ended[g.Domain]; e.Autostart && e.Primary == g.Node && e.UUID == g.UUID {
+			g.Autostart = nil // Its host is about to enable it again.
+		}
 		g.Assess()
 		list = append(list, g)
 	}

@@ -123,3 +123,19 @@ func TestCheckNamesTheRestoredMode(t *testing.T) {
 		t.Errorf("got %+v, want a row with the mode from the backup", rows)
 	}
 }
+
+// A restore warns of a host that may start a second copy, also just after hamgr unprotect.
+func TestAutostartIsUnknownUntilItIsRestored(t *testing.T) {
+	for ended, known := range map[*core.Ended]bool{
+		{UUID: "u", Primary: "h1", Autostart: true}: false,
+		{UUID: "u", Primary: "h1"}:                  true,
+		{UUID: "u", Primary: "h2", Autostart: true}: true,
+		{UUID: "v", Primary: "h1", Autostart: true}: true,
+	} {
+		st := core.State{Ended: map[string]core.Ended{"web1": *ended}}
+		list := withoutCopies(st, []apiv1.HostGuest{{Domain: "web1", UUID: "u", Node: "h1", Autostart: new(false)}})
+		if got := list[0].Autostart != nil; got != known {
+			t.Errorf("%+v: got a known setting: %t, want %t", ended, got, known)
+		}
+	}
+}
