@@ -341,3 +341,25 @@ func TestKeepStoppedLastsAsLongAsItsDrain(t *testing.T) {
 	c.commit("", Command{Kind: Undrain, Node: &Node{Name: "h1"}})
 	wantEqual(t, "the flag", c.Nodes["h1"].KeepStopped, false)
 }
+
+func TestSimultaneousCopiesGoToDifferentHosts(t *testing.T) {
+	lose := func(prefer string) (receivers []string) {
+		c := newOffCluster(t)
+		c.addHost("h5")
+		for guest, primary := range map[string]string{"g3": "h3", "g4": "h4", "g5": "h5"} {
+			c.startSync(Order{Domain: guest}, primary, "h2")
+			c.commit(guest, Command{Kind: Synced})
+			c.stop(guest)
+			c.change(guest, func(p *Protection) { p.Prefer = prefer })
+		}
+		c.stalls = true
+		c.remove("h2")
+		c.run(time.Minute)
+		for _, guest := range []string{"g1", "g3", "g4", "g5"} {
+			receivers = append(receivers, c.Protections[guest].Transfer.Host)
+		}
+		return receivers
+	}
+	wantEqual(t, "equal hosts", strings.Join(lose(""), " "), "h3 h1 h5 h4")
+	wantEqual(t, "a better host", strings.Join(lose("h1"), " "), "h3 h1 h1 h1")
+}

@@ -102,14 +102,14 @@ func (d *decider) attemptTransfer(p Protection, moves bool) decision {
 	if p.Transfer.Requested {
 		return propose(p, Command{Kind: CopyOff, Backup: p.Transfer.Host})
 	}
-	if other := cmp.Or(d.busy().other(p, p.Primary), d.sending()[p.Primary]); other != "" {
+	if other := cmp.Or(d.busy().other(p, p.Primary), d.sending()[p.Primary].guest); other != "" {
 		return wait("it is off, and its disks are copied after those of %s", other)
 	}
 
 	asked := len(d.placement.questions)
 	host, found := d.transferHost(p)
 	if (found || len(d.placement.questions) > asked) && !d.placement.inspects {
-		d.sending()[p.Primary] = p.Domain
+		d.sending()[p.Primary] = sender{p.Domain, host}
 	}
 	switch {
 	case !found:
@@ -120,15 +120,18 @@ func (d *decider) attemptTransfer(p Protection, moves bool) decision {
 	return propose(p, Command{Kind: CopyOff, Backup: host, Cause: "it is off, and needs a new replica"})
 }
 
-// sending returns the guest that each primary is transferring. It computes that once for each decider.
-func (d *decider) sending() map[string]string {
+// sender describes a primary's transfer. Its host is empty while the candidates are being asked.
+type sender struct{ guest, host string }
+
+// sending returns the transfer of each primary. It computes that once for each decider.
+func (d *decider) sending() map[string]sender {
 	if d.senders != nil {
 		return d.senders
 	}
-	d.senders = map[string]string{}
+	d.senders = map[string]sender{}
 	for name, p := range d.state.Protections {
-		if other := d.senders[p.Primary]; p.Transfer.Active() && !d.placement.inspects && (other == "" || name < other) {
-			d.senders[p.Primary] = name
+		if other := d.senders[p.Primary].guest; p.Transfer.Active() && !d.placement.inspects && (other == "" || name < other) {
+			d.senders[p.Primary] = sender{name, p.Transfer.Host}
 		}
 	}
 	return d.senders
@@ -139,21 +142,49 @@ func (d *decider) sending() map[string]string {
 func (d *decider) transferHost(p Protection) (host string, found bool) {
 	t, guest := p.Transfer, p.asBooted()
 	guest.Destination = t.Host
+	var avoided []string
 	if t.Failures < transferAttempts {
-		return d.placement.best(guest)
+		avoided = d.needlesslyBusy(guest)
+	} else {
+		avoided = d.failedHosts(p)
 	}
 
-	tried := []string{t.Host}
-	for _, e := range d.state.Events {
-		if e.Kind == CopyOffFailed && e.Domain == p.Domain && !e.Time.Before(p.Since) {
-			tried = append(tried, e.Target)
-		}
-	}
 	asked := len(d.placement.questions)
-	if host, found = d.placement.best(guest, tried...); found || len(d.placement.questions) > asked {
+	if host, found = d.placement.best(guest, avoided...); found || len(avoided) == 0 || len(d.placement.questions) > asked {
 		return host, found
 	}
 	return d.placement.best(guest)
+}
+
+// failedHosts returns the hosts to which a transfer has failed since the guest's shutdown.
+func (d *decider) failedHosts(p Protection) []string {
+	hosts := []string{p.Transfer.Host}
+	for _, e := range d.state.Events {
+		if e.Kind == CopyOffFailed && e.Domain == p.Domain && !e.Time.Before(p.Since) {
+			hosts = append(hosts, e.Target)
+		}
+	}
+	return hosts
+}
+
+// needlesslyBusy returns the hosts that are receiving a transfer, if another one is as good for the guest. Placement
+// counts only the replicas of guests that run, so all primaries would otherwise send to the same host at once.
+func (d *decider) needlesslyBusy(guest Protection) (busy []string) {
+	for _, s := range d.sending() {
+		busy = append(busy, s.host)
+	}
+	firstExcept := func(hosts []string) rank {
+		for host := range d.placement.candidates(&guest, hosts) {
+			r := d.placement.rank(&guest, host)
+			r.replicas = 0
+			return r
+		}
+		return rank{}
+	}
+	if len(busy) == 0 || firstExcept(nil).compare(&guest, firstExcept(busy)) != 0 {
+		return nil
+	}
+	return busy
 }
 
 // asBooted returns a guest that is off as placement has to see it: in any mode, its replica takes no memory.
