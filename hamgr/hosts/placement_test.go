@@ -38,3 +38,21 @@ func TestOlderHostTakesNoEncryptedDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestGuestThatIsOffNeedsOnlyABoot(t *testing.T) {
+	primary := Host{Needs: func(context.Context, string, bool) (apiv1.GuestNeeds, error) {
+		return apiv1.GuestNeeds{Needs: apiv1.Needs{QEMUVersion: "10.0.0"}, Sent: json.RawMessage("{}")}, nil
+	}}
+	for _, c := range []struct {
+		mode  core.Mode
+		phase core.Phase
+		boots bool
+	}{{core.Checkpoint, core.Off, true}, {core.Checkpoint, core.Solo, false}, {core.ModeRestart, core.Solo, true}} {
+		var p core.Protection
+		p.Mode, p.Phase = c.mode, c.phase
+		g, err := Wanted(t.Context(), primary, core.State{}, p)
+		if err != nil || g.Boot != c.boots || (g.QEMUVersion == "") != c.boots || (g.Sent == nil) != c.boots {
+			t.Errorf("got %+v (%v), want %+v", g, err, c)
+		}
+	}
+}
