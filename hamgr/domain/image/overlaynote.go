@@ -138,6 +138,9 @@ func SettleBeforeStart(ctx context.Context, h *virt.Host, name, uuid string) err
 		return err
 	}
 	defer unlock()
+	if err := destroyStandIn(ctx, h, virt.StandInName(uuid)); err != nil { // One that was left behind may still be merging.
+		return err
+	}
 	if err := settleNotes(ctx, h, uuid); err != nil {
 		return err
 	}

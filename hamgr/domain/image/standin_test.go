@@ -220,3 +220,46 @@ func TestMergeOfAStoppedGuest(t *testing.T) {
 		})
 	}
 }
+
+// interruptMerge merges a stopped guest's disk in part. It calls between after the first write to the image.
+func (g *returnedGuest) interruptMerge(between func(*standIn)) (last *standIn) {
+	t := g.t
+	wantError(t, withStandIn(t.Context(), g.host, "mover", "vda", func(ctx context.Context, s *standIn) error {
+		last = s
+		return s.merge(ctx, func(o ownOverlay) error {
+			must(t, os.WriteFile(o.base, []byte("merged"), 0o600))
+			between(s)
+			return errors.Join(os.WriteFile(o.base, []byte("merged further"), 0o600), errCopy)
+		})
+	}), errCopy.Error())
+	return last
+}
+
+func TestCheckDuringAMergeDoesNotPreventTheStart(t *testing.T) {
+	allowStandIns(t)
+	for name, merge := range map[string]func(*returnedGuest){
+		"in progress": func(g *returnedGuest) {
+			g.interruptMerge(func(*standIn) { must(g.t, CheckBasesOf(g.t.Context(), g.host, "mover")) })
+		},
+		"in a stand-in that was left behind": func(g *returnedGuest) {
+			ctx := g.t.Context()
+			s := g.interruptMerge(func(*standIn) {})
+			must(g.t, errors.Join(s.create(ctx), CheckBasesOf(ctx, g.host, "mover")))
+			must(g.t, os.WriteFile(g.own.Aside, []byte("merged further still"), 0o600))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newReturnedGuest(t)
+			must(t, g.Destroy())
+			merge(g)
+			must(t, SettleBeforeStart(t.Context(), g.host, "mover", g.note.UUID))
+			if countStandIns(t, g.host) > 0 {
+				t.Error("a stand-in still locks the disk")
+			}
+			must(t, CheckBasesOf(t.Context(), g.host, "mover"))
+
+			must(t, os.WriteFile(g.own.Aside, []byte("other"), 0o600))
+			wantError(t, CheckBasesOf(t.Context(), g.host, "mover"), "has changed below")
+		})
+	}
+}
