@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -261,5 +262,27 @@ func TestCheckDuringAMergeDoesNotPreventTheStart(t *testing.T) {
 			must(t, os.WriteFile(g.own.Aside, []byte("other"), 0o600))
 			wantError(t, CheckBasesOf(t.Context(), g.host, "mover"), "has changed below")
 		})
+	}
+}
+
+// A guest that libvirt starts from an overlay would lose its writes when that merge is completed.
+func TestStoppedGuestLeavesItsOverlayBeforeTheMergeCounts(t *testing.T) {
+	allowStandIns(t)
+	g := newReturnedGuest(t)
+	must(t, g.Destroy())
+	record := filepath.Join(g.host.Images.Own, "own")
+	err := withStandIn(t.Context(), g.host, "mover", "vda", func(ctx context.Context, s *standIn) error {
+		return s.merge(ctx, func(ownOverlay) error { // The image cannot get its name back.
+			return errors.Join(os.Rename(record, record+".away"), os.WriteFile(record, nil, 0o600))
+		})
+	})
+	wantError(t, err, "end the merge")
+	if got := stateOfDisk(g.inspect().Domain, "vda").source; got != g.own.Aside {
+		t.Errorf("got the disk %s, want %s", got, g.own.Aside)
+	}
+
+	must(t, errors.Join(os.Remove(record), os.Rename(record+".away", record), SettleMerges(t.Context(), g.host)))
+	if got := stateOfDisk(g.inspect().Domain, "vda").source; got != g.own.Path || lookFor(g.note.Overlay) == nil {
+		t.Errorf("got the disk %s, want %s and no overlay", got, g.own.Path)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // This file grows, merges and relocates a disk of a guest that is off, through a stand-in.
@@ -78,6 +79,9 @@ func (s *standIn) merge(ctx context.Context, commit func(ownOverlay) error) erro
 				err = beforePivot()
 			}
 			if err == nil {
+				err = s.switchToBase(ctx, o)
+			}
+			if err == nil {
 				afterPivot()
 			}
 			return err
@@ -86,6 +90,18 @@ func (s *standIn) merge(ctx context.Context, commit func(ownOverlay) error) erro
 		return errors.Join(err, settleAfter(ctx, s.host, r.UUID))
 	}
 	return err
+}
+
+// switchToBase changes the guest's definition as libvirt does at a pivot. That must precede the note of the switch, after
+// which the overlay is deleted even if the guest has been started from it.
+func (s *standIn) switchToBase(ctx context.Context, o ownOverlay) error {
+	format, err := storage.BaseFormat(o.path)
+	if err != nil {
+		return err
+	}
+	n := mergeNote{Guest: o.guest, Target: o.target, Overlay: o.path, Base: o.base}
+	// The note is settled by the definition, so no change of that may be pending.
+	return n.redefine(context.WithoutCancel(ctx), s.host, Image{Path: o.base, Format: format}, o.own.Block)
 }
 
 // RelocateOff is Relocate for a guest that is off. It calls switched once the guest's definition has the new image, while
