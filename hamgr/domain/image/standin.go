@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -35,6 +36,10 @@ type standIn struct {
 	host               *virt.Host
 	guest              virt.Info
 	name, uuid, target string
+
+	// handle keeps the connection open that has created the domain. libvirt destroys the domain when that closes, and
+	// the host closes its surplus connections at any time.
+	handle atomic.Pointer[libvirt.Domain]
 }
 
 // withStandIn calls work while a stand-in has a disk of a guest that is off. Errors: ErrStarted, and the cause of ctx.
@@ -61,6 +66,7 @@ func withStandIn(ctx context.Context, h *virt.Host, name, target string, work fu
 		return ErrStarted
 	}
 
+	defer s.hold(nil)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -87,11 +93,18 @@ func (s *standIn) create(ctx context.Context) error {
 	// A start that outlived ctx would keep the disk locked.
 	return s.host.WhileStarting(context.WithoutCancel(ctx), s.name, "open the disk", func(c *libvirt.Connect) error {
 		d, err := c.DomainCreateXML(text, standInFlags)
-		if err != nil {
-			return err
+		if err == nil {
+			s.hold(d)
 		}
-		return d.Free()
+		return err
 	})
+}
+
+// hold replaces the handle. d may be nil.
+func (s *standIn) hold(d *libvirt.Domain) {
+	if old := s.handle.Swap(d); old != nil {
+		_ = old.Free() // It fails only for an invalid handle.
+	}
 }
 
 // standInFlags also make libvirt destroy the stand-in if this process is killed. Its test driver accepts no flags.

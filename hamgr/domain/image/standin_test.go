@@ -79,12 +79,17 @@ func TestStandInLastsOnlyForItsWork(t *testing.T) {
 	var last *standIn
 	wantError(t, run(func(ctx context.Context, s *standIn) error {
 		last = s
-		must(t, errors.Join(RemoveStandIns(ctx, h), s.checkOff(ctx)))
+		_, held := s.handle.Load().GetName()
+		must(t, errors.Join(held, RemoveStandIns(ctx, h), s.checkOff(ctx)))
 		if countStandIns(t, h) != 1 || mergeLock(s.guest.UUID).TryAcquire(1) {
 			t.Error("got no stand-in, or one for which a start would not wait")
 		}
 		return errCopy
 	}), errCopy.Error())
+
+	if last.handle.Load() != nil {
+		t.Error("the stand-in's connection stays open")
+	}
 
 	must(t, last.create(t.Context())) // as after a crash of libvirt
 	must(t, run(func(context.Context, *standIn) error { return nil }))
