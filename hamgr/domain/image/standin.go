@@ -129,6 +129,9 @@ func (s *standIn) definition() (*libvirtxml.Domain, error) {
 		disk.Driver = &libvirtxml.DomainDiskDriver{
 			Name: d.Name, Type: d.Type, Cache: d.Cache, IO: d.IO, Discard: d.Discard, DetectZeros: d.DetectZeros,
 		}
+		if d.Cache == "unsafe" { // QEMU would not flush the new image before the old one is deleted.
+			disk.Driver.Cache = "writeback"
+		}
 	}
 	drive := libvirtxml.DomainDisk{
 		Device: "cdrom", Target: &libvirtxml.DomainDiskTarget{Dev: "sda", Bus: "scsi"}, Boot: &libvirtxml.DomainDeviceBoot{Order: 1},

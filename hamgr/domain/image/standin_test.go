@@ -56,6 +56,10 @@ func TestStandInHasOnlyOneDiskAndCannotBootIt(t *testing.T) {
 	if disks := d.Devices.Disks; disks[0].Boot != nil || disks[1].Boot == nil || disks[1].Source != nil {
 		t.Errorf("got %s, want only an empty drive to boot from", text)
 	}
+	guest.Devices.Disks[1].Driver.Cache = "unsafe"
+	if d, err = s.definition(); err != nil || d.Devices.Disks[0].Driver.Cache != "writeback" {
+		t.Errorf("got %v, or a cache mode that ignores flushes", err)
+	}
 	s.target = "vdc"
 	_, err = s.definition()
 	wantError(t, err, "no writable disk vdc")
