@@ -21,17 +21,9 @@ import (
 // other use for them.
 func (a *Agent) checkOffDisks(ctx context.Context, info virt.Info) error {
 	h, s, name := a.node.Libvirt, a.node.Cluster.State(), info.Name
-	refuse := func(advice, why string) error {
-		return apiv1.Failure(apiv1.CodeConflict, advice, "cannot change the disks of %s: %s", name, why)
-	}
 	if p, protected := s.Protections[name]; protected {
-		switch explain := "see hamgr explain " + shell.Arg(name); {
-		case p.Phase != core.Off || p.Primary != a.node.Name || p.UUID != info.UUID:
-			return refuse(explain, fmt.Sprintf("it is %s on %s", p.Phase, p.Primary))
-		case p.Transfer.Move:
-			return refuse("try again afterwards", "it is being moved to "+p.Transfer.Host)
-		case s.TransferObstacle(p) != "":
-			return refuse(explain, s.TransferObstacle(p))
+		if err := a.checkStaysOff(s, p, info.UUID); err != nil {
+			return err
 		}
 		if err := takeover.Complete(ctx, a.node, p); err != nil {
 			return err
@@ -46,15 +38,37 @@ func (a *Agent) checkOffDisks(ctx context.Context, info virt.Info) error {
 		return err
 	}
 	if g.Problem() != "" {
-		return refuse(g.Advice(), g.Problem())
+		return refuseOffDisks(name, g.Advice(), g.Problem())
 	}
 	return image.CheckBasesOf(ctx, h, name)
+}
+
+// checkStaysOff returns an error unless a protected guest is off on this host, has the UUID, and is to stay so.
+func (a *Agent) checkStaysOff(s core.State, p core.Protection, uuid string) error {
+	switch explain := "see hamgr explain " + shell.Arg(p.Domain); {
+	case p.Phase != core.Off || p.Primary != a.node.Name || p.UUID != uuid:
+		return refuseOffDisks(p.Domain, explain, fmt.Sprintf("it is %s on %s", p.Phase, p.Primary))
+	case p.Transfer.Move:
+		return refuseOffDisks(p.Domain, "try again afterwards", "it is being moved to "+p.Transfer.Host)
+	case s.TransferObstacle(p) != "":
+		return refuseOffDisks(p.Domain, explain, s.TransferObstacle(p))
+	}
+	return nil
+}
+
+func refuseOffDisks(name, advice, why string) error {
+	return apiv1.Failure(apiv1.CodeConflict, advice, "cannot change the disks of %s: %s", name, why)
 }
 
 // whileOff calls work once nothing else on this host uses the disks of a guest that is off. A start ends the context of
 // work with image.ErrStarted. isMoving must already be true, so that no new copy begins.
 func (a *Agent) whileOff(ctx context.Context, name string, work func(context.Context) error) error {
 	s := a.node.Cluster.State()
+	if p, protected := s.Protections[name]; protected { // A transfer may have begun, or ended, since checkOffDisks.
+		if err := a.checkStaysOff(s, p, p.UUID); err != nil {
+			return err
+		}
+	}
 	if err := a.awaitSettled(ctx, name, s.Index); err != nil { // Its last writes may still be on their way.
 		return err
 	}

@@ -151,3 +151,17 @@ func TestDisksOfAStoppedGuestMoveInTurn(t *testing.T) {
 		})
 	}
 }
+
+func TestWorkOnAStoppedGuestEndsWhenItLeaves(t *testing.T) {
+	g := newStoppedGuest(t)
+	g.cluster.Do("web1", core.Command{Kind: core.MoveOff, Backup: "h3"})
+	err := g.a.whileOff(t.Context(), "web1", func(context.Context) error { return nil })
+	if p := g.cluster.Guest("web1"); err == nil || !p.Transfer.Active() {
+		t.Fatalf("got %v and %+v, want a refusal, and the move to continue", err, p.Transfer)
+	}
+
+	g.cluster.Do("web1", core.Command{Kind: core.MovedOff})
+	if err := g.a.whileOff(t.Context(), "web1", func(context.Context) error { return nil }); err == nil {
+		t.Error("the disks that the guest has left were changed")
+	}
+}
