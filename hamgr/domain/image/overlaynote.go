@@ -138,16 +138,14 @@ func SettleBeforeStart(ctx context.Context, h *virt.Host, name, uuid string) err
 		return err
 	}
 	defer unlock()
-	if err := destroyStandIn(ctx, h, virt.StandInName(uuid)); err != nil { // One that was left behind may still be merging.
-		return err
-	}
+	alone := destroyStandIn(ctx, h, virt.StandInName(uuid)) == nil // One that was left behind may still be merging.
 	if err := settleNotes(ctx, h, uuid); err != nil {
 		return err
 	}
 
 	images, _ := OwnImages(h, uuid) // An image that stays marked is only checked less strictly.
 	for target, own := range images {
-		if !own.Merging {
+		if !own.Merging || !alone {
 			continue
 		}
 		if i, err := h.Inspect(ctx, name); err == nil && i.IsOff() {
