@@ -250,8 +250,8 @@ const (
 	// its backup host is held. Every host that is still running sends this alarm.
 	// Action: Start the managers that the alarm or `hamgr status` names, or repair the network between them.
 	Quorum = "hamgr.cluster.quorum"
-	// The guest is down and has been waiting for another guest to start first for more than 10 seconds.
-	// Action: Check the other guest. Run `hamgr start GUEST` to start without waiting.
+	// The guest is down and has waited for more than 10 seconds, for another guest or on a drained host.
+	// Action: Run `hamgr explain GUEST`. `hamgr start GUEST` does not wait for the other guest.
 	Waiting = "hamgr.guest.waiting"
 	// The guest's images on shared storage lack its writes, and so do the backups and snapshots of the storage server.
 	// Action: Run `hamgr backup GUEST DIRECTORY --nightly` with a directory on that server.

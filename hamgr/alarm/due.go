@@ -80,7 +80,8 @@ func (l *leader) observe(s core.State) (f problem.Facts, unknown []string) {
 		return f, append(unknown, Waiting)
 	}
 	for name, w := range l.waits(s) {
-		if w.For != "" { // a guest that waits for a host is covered by that host's alarm
+		// A guest that waits for its host is covered by that host's alarm, which a drained host does not have.
+		if w.For != "" || !w.Brief() && problem.MayBeDown(s.Nodes[s.Protections[name].Primary]) {
 			f.Guests[name] = problem.GuestFacts{Waiting: w.Why}
 		}
 	}

@@ -74,3 +74,26 @@ func TestWaitingAlarm(t *testing.T) {
 	waits = nil
 	tells(t, c, l, s, []string{"hamgr.guest.waiting/web1 ends"})
 }
+
+func TestWaitOnADrainedHostHasItsOwnAlarm(t *testing.T) {
+	for _, c := range []struct {
+		host core.Node
+		code core.WaitCode
+		want bool
+	}{
+		{core.Node{}, core.WaitBothHostsDown, false},
+		{core.Node{Drained: true}, core.WaitBothHostsDown, true},
+		{core.Node{Drained: true}, core.WaitLease, false},
+		{core.Node{Drained: true, Reported: true}, core.WaitBothHostsDown, false},
+	} {
+		s := web1After(t)
+		s.Nodes[s.Protections["web1"].Primary] = c.host
+		l := leader{alive: func(string) bool { return false }, waits: func(core.State) map[string]core.Wait {
+			return map[string]core.Wait{"web1": {Code: c.code, Why: "it waits"}}
+		}}
+		facts, _ := l.observe(s)
+		if _, got := notices(s, facts)[Waiting+"/web1"]; got != c.want {
+			t.Errorf("%s on %+v: got an alarm = %t, want %t", c.code, c.host, got, c.want)
+		}
+	}
+}

@@ -104,8 +104,8 @@ type drawn struct {
 	states map[string]string // as h1 sees the others
 }
 
-// drawStatus returns the status and the metrics of a random cluster of five hosts, of which h1 to h3 are the managers.
-func drawStatus(t *testing.T, r *rand.Rand) (status apiv1.Status, metrics string) {
+// draw returns a random cluster of five hosts, of which h1 to h3 are the managers.
+func draw(r *rand.Rand) *drawn {
 	s := &drawn{&fixture{cluster: newCluster(5).upgraded()}, map[string]string{}}
 	s.now = time.Now()
 	s.state.Managers = map[string]string{"h1": "", "h2": "", "h3": ""}
@@ -124,6 +124,12 @@ func drawStatus(t *testing.T, r *rand.Rand) (status apiv1.Status, metrics string
 	if s.dead["h2"] && s.dead["h3"] {
 		s.stale = &apiv1.Stale{Reason: "no leader: start h2 or h3", Needed: 1}
 	}
+	return s
+}
+
+// drawStatus returns the status and the metrics of a random cluster.
+func drawStatus(t *testing.T, r *rand.Rand) (status apiv1.Status, metrics string) {
+	s := draw(r)
 	// The server would send requests to a host that is alive, so the state of those stays unknown until it has answered.
 	live := map[string]api.NodeLiveness{}
 	for name := range s.dead {
@@ -170,6 +176,10 @@ var hostChanges = []func(s *drawn, host string){
 	func(s *drawn, host string) { s.dead[host], s.states[host] = true, "process-down" },
 	func(s *drawn, _ string) { s.dead["h2"], s.dead["h3"] = true, true },
 	func(s *drawn, host string) { s.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: host}}) },
+	func(s *drawn, host string) { // It is powered off before its drain is complete.
+		s.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: host}})
+		s.dead[host] = true
+	},
 	func(s *drawn, host string) {
 		s.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: host, Leaving: true}})
 	},
@@ -319,7 +329,7 @@ func viewOfCommands(t *testing.T, url string) view {
 		})
 		return code, out
 	}
-	code, _ := hamgr("status", "--check")
+	code, _ := hamgr("status", "--nagios")
 	v := view{"healthy": fmt.Sprint(code == 0)}
 
 	_, out := hamgr("status")

@@ -180,6 +180,9 @@ func paused(p core.Protection, f GuestFacts) (state, advice string) {
 	return "", ""
 }
 
+// MayBeDown reports whether an operator has drained a node, so that its absence is no problem.
+func MayBeDown(n core.Node) bool { return n.Drained && !n.Reported }
+
 // ofNode returns the problems of a host or witness.
 func ofNode(s core.State, name string, f Facts) (list []Problem) {
 	n, down := s.Nodes[name], f.Down[name]
@@ -187,7 +190,7 @@ func ofNode(s core.State, name string, f Facts) (list []Problem) {
 		down = "unreachable"
 	}
 	switch {
-	case n.Drained && !n.Reported: // An operator has drained it, so it may be down on purpose.
+	case MayBeDown(n):
 	case down != "" && n.Witness:
 		list = append(list, WitnessDown.with(details{host: name, headline: name + " is " + down}))
 	case down != "":
