@@ -24,6 +24,20 @@ groups:
           summary: "The failover of {{ $labels.domain }} has not completed"
           description: "The new host has not confirmed that the guest is running. Run hamgr explain {{ $labels.domain }}."
 
+      # These are the other guests that hamgr status calls down. Their phase is still protected or off.
+      - alert: HamgrGuestDown
+        expr: |
+          max by (job, domain) (
+            hamgr_problems{kind=~"waiting|start-failed"}
+            unless on (job, instance, domain) hamgr_protection_info{phase=~"lost|recovering"}
+            and on (job, instance) hamgr:believed
+          )
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.domain }} is down: its start has failed, or it waits for a host or another guest"
+          description: "Run hamgr explain {{ $labels.domain }}."
+
       - alert: HamgrGuestWithoutReplica
         expr: max by (job, domain) (hamgr_protection_info{phase=~"solo|syncing"} and on (job, instance) hamgr:believed)
         for: 30m
@@ -171,7 +185,7 @@ groups:
           max by (job, kind, domain, node) (hamgr_problems{
             kind!~"lost|recovering|solo|syncing|unprotected|degraded|probe-failed|duplicate|host-down|witness-down|host-reported",
             kind!~"no-leader|last-vote|at-risk|no-capacity|rehearsal-failed|replica-mismatch|backup-failed|diverged|older-disks",
-            kind!~"storage|state-disk|guest-network"
+            kind!~"storage|state-disk|guest-network|waiting|start-failed"
           } and on (job, instance) hamgr:believed)
         for: 30m
         labels: {severity: warning}

@@ -152,6 +152,24 @@ tests:
           - {labels: '{alertname="HamgrDeviceFault", device="sda"}', value: 1}
           - {labels: '{alertname="HamgrDeviceFault", device="sdb"}', value: 1}
 
+  - name: web1 waits for its hosts, db1 has failed to start, and app1 already has the alert of its phase
+    interval: 30s
+    input_series:
+      - {series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '1x90'}
+      - {series: 'hamgr_protection_info{job="hamgr", instance="h1", domain="web1", phase="protected"}', values: '1x90'}
+      - {series: 'hamgr_protection_info{job="hamgr", instance="h1", domain="app1", phase="recovering"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", kind="waiting", domain="web1"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", kind="waiting", domain="app1"}', values: '1x90'}
+      - {series: 'hamgr_problems{job="hamgr", instance="h1", kind="start-failed", domain="db1"}', values: '1x90'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing", severity="critical"})', eval_time: 3m, exp_samples: [{labels: '{}', value: 3}]}
+      - expr: 'sum by (alertname, domain) (ALERTS{alertstate="firing"})'
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HamgrGuestDown", domain="web1"}', value: 1}
+          - {labels: '{alertname="HamgrGuestDown", domain="db1"}', value: 1}
+          - {labels: '{alertname="HamgrGuestNotRestored", domain="app1"}', value: 1}
+
   - name: nobody leads
     interval: 30s
     input_series: [{series: 'hamgr_leader{job="hamgr", instance="h1"}', values: '0x20'}, {series: 'hamgr_leader_known{job="hamgr", instance="h1"}', values: '0x20'}]
