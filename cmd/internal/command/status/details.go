@@ -39,8 +39,8 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 	down := s.Outages(p.Domain)
 	showDown(w, down)
 	phase, duration := p.Verdict.Text, lasting(p.Verdict)
-	if wide && p.Verdict.Down() && p.Waiting == "" {
-		phase, duration = p.PhaseText(), command.Since(p.Since)
+	if wide && p.Waiting == "" {
+		phase, duration = widePhase(p), command.Since(p.Since)
 	}
 	if duration != "" {
 		phase += ", for " + duration

@@ -36,3 +36,18 @@ func TestTotalOfATraceExcludesTheWaitForAClient(t *testing.T) {
 		t.Errorf("got %s, want a total of 30 ms", svg)
 	}
 }
+
+func TestDetailsInAPipeKeepTheirPhase(t *testing.T) {
+	for want, change := range map[string]func(*apiv1.Status){
+		`protected \(at risk\)`:      func(s *apiv1.Status) { s.Leader, s.Nodes[0].State = "", "silent" },
+		`protected \(degraded\)`:     func(s *apiv1.Status) { s.Protections[0].Degraded = "vda is full" },
+		`protected \(slowed: link\)`: func(s *apiv1.Status) { s.Protections[0].Stats = &apiv1.Stats{Bottleneck: "link"} },
+		`protected`:                  func(s *apiv1.Status) { s.Protections[0].Moving = true },
+		`off`:                        func(s *apiv1.Status) { s.Protections[0].Phase, s.Protections[0].Degraded = core.Off, "full" },
+	} {
+		n, s := newNode(t), commandtest.ThreeHosts(core.Protected, "h1", "h2")
+		change(&s)
+		n.Answers["GET /v1/status"] = []any{&s}
+		wantOutput(t, n, "status web1", `.*\nphase +`+want+`(, for |\n)`)
+	}
+}
