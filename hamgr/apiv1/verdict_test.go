@@ -229,3 +229,11 @@ func BenchmarkAssess(b *testing.B) {
 		s.Assess()
 	}
 }
+
+// A drained host may be down on purpose, so it has no problem that would stand for its guests.
+func TestOutageOnADrainedHostIsNotHealthy(t *testing.T) {
+	s := assessedAfter(hostDrained(1), hostIn(1, "silent"))
+	if s.Summary.Healthy || s.Summary.Next != s.Protections[0].Verdict.Next {
+		t.Errorf("got %+v, want an unhealthy cluster with the guest's next step", s.Summary)
+	}
+}

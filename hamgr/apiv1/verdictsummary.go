@@ -65,7 +65,7 @@ func (s *Status) summarize(down Outages) *Summary {
 		v := &s.Protections[i].Verdict
 		sum.Counts[v.Condition]++
 		if v.Tone == ToneBad { // Its host may have been drained, and is then no problem.
-			sum.Tone = ToneBad
+			sum.Healthy, sum.Tone, sum.Next = false, ToneBad, cmp.Or(sum.Next, v.Next)
 		}
 	}
 	return sum
