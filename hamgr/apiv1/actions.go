@@ -138,8 +138,9 @@ func (o *offerer) forGuest(guest *ProtectionStatus) (a GuestActions) {
 // starts returns the start of a guest with all of its writes, and that from a stale replica if one can be booted.
 func (o *offerer) starts(p core.Protection, rule func(core.Protection, bool) (bool, error)) (whole, stale *Action) {
 	var a Action
+	dead, why := o.Dead(p.Primary)
 	fromReplica, err := rule(p, false)
-	switch dead, why := o.Dead(p.Primary); {
+	switch {
 	case err != nil:
 	case !fromReplica:
 		a.Host = p.Primary
@@ -151,7 +152,7 @@ func (o *offerer) starts(p core.Protection, rule func(core.Protection, bool) (bo
 		a.Host = p.Spare.Node
 	}
 
-	if fromReplica, err := rule(p, true); err == nil && fromReplica && p.Spare.LacksWrites() {
+	if fromReplica, err := rule(p.ForAdvice(dead), true); err == nil && fromReplica && p.Spare.LacksWrites() {
 		warning := fmt.Sprintf("%s will boot from the stale copy on %s, and lose all writes after %s. ",
 			p.Domain, p.Spare.Node, p.Spare.Of.UTC().Format(time.RFC3339))
 		if p.Spare.Unclean {

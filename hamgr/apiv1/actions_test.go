@@ -32,6 +32,7 @@ func TestActions(t *testing.T) {
 	complete, stale := withSpare(core.Spare{Complete: true}), withSpare(core.Spare{})
 	notBooted, noDisks := withSpare(core.Spare{NotBooted: "no memory"}), withPart("h1", core.StoragePart, core.HealthFailed)
 	former := guestWith(func(p *ProtectionStatus) { p.Former = "h2" })
+	notResumed := guestWith(func(p *ProtectionStatus) { p.Reason = core.NotResumed })
 	noDiskDir := func(s *Status) {
 		s.Parts["h2"] = []core.PartRecord{{Part: core.Part{Kind: core.StoragePart, Health: core.HealthFailed, Pools: []string{""}}}}
 	}
@@ -101,6 +102,8 @@ func TestActions(t *testing.T) {
 		"lost, dead":      {edits{lost, dead}, want{"start": "newest copy is on h1, which is silent", "stale": "-"}},
 		"lost, unclean":   {edits{lost, dead, withSpare(core.Spare{Unclean: true})}, want{"start": "no: ", "stale": "not crash-consistent"}},
 		"lost, both down": {edits{lost, dead, stale, hostIn(2, "silent")}, want{"stale": "-"}},
+		"saved memory":    {edits{lost, stale, notResumed}, want{"start": "yes h1", "stale": "-"}},
+		"saved, dead":     {edits{lost, stale, notResumed, dead}, want{"stale": "yes h2"}},
 		"not booted":      {edits{lost, notBooted}, want{"start": "yes h2: ", "stale": "-", "unprotect": "the only copy"}},
 		"lost in failover": {edits{lost, former, stale}, want{
 			"start": "h1 and h2 have not determined", "unprotect": "yes : the copy of g on h2 will continue, without any writes made on h1",
