@@ -40,7 +40,8 @@ func (s Status) Evaluate(state core.State, now time.Time) []Problem {
 	}
 	for _, n := range s.Nodes {
 		if n.isDown() {
-			f.Down[n.Name], f.Gone[n.Name] = n.Condition(), n.staysDown()
+			f.Down[n.Name] = n.Condition()
+			f.Gone[n.Name] = n.staysDown() && s.Leader != "" // Its replacement needs a leader.
 		}
 	}
 	for _, p := range s.Protections {

@@ -35,3 +35,10 @@ func TestHostThatStaysDownPointsToItsReplacement(t *testing.T) {
 		}
 	}
 }
+
+// Removing the host needs a leader.
+func TestNoReplacementIsAdvisedWithoutALeader(t *testing.T) {
+	if next := assessedAfter(leaderless, hostIn(1, "silent")).Nodes[0].Verdict.Next; next != "check the host and its network" {
+		t.Errorf("got %q, want only the check of the host", next)
+	}
+}
