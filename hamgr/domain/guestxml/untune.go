@@ -113,6 +113,7 @@ func comparableXML(e *etree.Element) string {
 		parent = t.CreateElement("devices")
 	}
 	parent.AddChild(e.Copy())
+	parent.FindElement("video/model").NotNil().RemoveAttr("device") // Known, but libvirt adds it too.
 	if d, err := t.Domain(); err == nil {
 		if text, err := d.Marshal(); err == nil {
 			return text
