@@ -53,10 +53,15 @@ func (s Status) Health(domain string) (Health, error) {
 		}
 	}
 
+	down := s.Outages(domain)
+	if len(h.Problems) == 0 && len(down) > 0 { // Its host is drained, or the problem names only that host.
+		h.Problems = []string{down.String()}
+	}
+
 	h.OK = len(h.Problems) == 0
 	h.AsOf = s.digestMissing(h)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
-	if down := s.Outages(domain); len(down) > 0 { // Monitors show only the start of a long text.
+	if len(down) > 0 { // Monitors show only the start of a long text.
 		lines := slices.Insert(DescribeProblems(down.First(faults)), 0, down.String())
 		h.Text = strings.ReplaceAll(strings.Join(lines, "; "), "\n", " ")
 	} else if h.OK {

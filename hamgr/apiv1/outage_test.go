@@ -124,7 +124,7 @@ func TestHealthOpensWithOutages(t *testing.T) {
 	}
 
 	s.Protections[0].Phase = core.Protected
-	if h, _ := evaluated(s).Health("g"); !h.OK || h.Text != "g may be down (on an unreachable host)" {
-		t.Errorf("got %+v, want a check that passes, but does not call the guest healthy", h)
+	if h, _ := evaluated(s).Health("g"); h.OK || len(h.Problems) != 1 || h.Text != "g may be down (on an unreachable host)" {
+		t.Errorf("got %+v, want a check that fails, because the guest may be down", h)
 	}
 }
