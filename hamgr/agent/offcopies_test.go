@@ -21,7 +21,10 @@ func TestEachAttemptOfATransferStartsOnce(t *testing.T) {
 	a.off.send = func(_ context.Context, _ *node.Node, p core.Protection, progress func(done, total uint64)) {
 		progress(2, 3)
 		started <- p
-		<-end
+		select {
+		case <-end:
+		case <-t.Context().Done():
+		}
 	}
 	wantNone := func(when string) {
 		t.Helper()

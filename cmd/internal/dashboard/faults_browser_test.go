@@ -248,7 +248,10 @@ func dropsALateAnswer(t *testing.T, open opener) {
 	c.before = func(r *http.Request) {
 		if r.URL.Path == "/v1/plan" {
 			asked <- struct{}{}
-			<-proceed
+			select {
+			case <-proceed:
+			case <-t.Context().Done():
+			}
 		}
 	}
 	x := open(c, desk, "#guest/web1")
