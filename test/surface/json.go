@@ -72,7 +72,7 @@ func special(n *types.Named) string {
 	switch n.String() {
 	case "time.Time":
 		return "time"
-	case "encoding/json.RawMessage":
+	case "encoding/json/jsontext.Value": // also known as json.RawMessage
 		return "anything"
 	}
 	for method, name := range map[string]string{
