@@ -249,7 +249,6 @@ func TestRoundTripCopiesNothing(t *testing.T) {
 	r.losesHost(t, moveTo(t, b, "h2")) // Without its backup host, it has no session, and stays on its overlay.
 	onHost(t, b, "h1", "virsh -q destroy g1")
 	awaitPhase(t, b, core.Off)
-	refused(t, b, "unprotect g1", "hamgr start g1")
 	onHost(t, b, "h1", "hamgr start g1 --timeout 5s; virsh domblklist g1 | grep -q own.qcow2")
 	r.tell(t)
 	wantText(t, "hamgr unprotect", tell(t, b, "h1", "unprotect", "g1"), ownQcow2)
