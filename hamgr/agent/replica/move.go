@@ -42,7 +42,7 @@ func (h *Host) ServeMoves(ctx context.Context, ln net.Listener) { node.ServeEach
 func (h *Host) serveMove(conn net.Conn) {
 	conn.SetDeadline(time.Now().Add(helloTimeout))
 	var request node.MoveRequest
-	if err := json.NewDecoder(conn).Decode(&request); err != nil {
+	if err := node.ReadMoveMessage(conn, &request); err != nil {
 		h.node.Log.Warn("rejected an incoming live migration", "node", transport.PeerOf(conn), "reason", err)
 		return
 	}

@@ -233,7 +233,7 @@ func (w *diskWrites) requestMove(conn net.Conn, on preflight.RunsOn) error {
 	}
 
 	var answer node.MoveAnswer
-	if err := json.NewDecoder(conn).Decode(&answer); err != nil {
+	if err := node.ReadMoveMessage(conn, &answer); err != nil {
 		return fmt.Errorf("%s did not confirm that it accepts the guest: %w", o.Backup, err)
 	}
 	switch {
