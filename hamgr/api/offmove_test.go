@@ -49,6 +49,12 @@ func TestMoveOfAStoppedGuest(t *testing.T) {
 			if c.before != nil {
 				c.before(w)
 			}
+			if c.to != "h9" && name != "after a start" {
+				plan := w.plan(t, apiv1.Work{Move: "web1", To: c.to})[0]
+				if moves := strings.HasPrefix(c.want, "move to"); !moves && !strings.Contains(plan.Stays, c.want) || moves && plan.Stays != "" {
+					t.Errorf("got the plan %+v, want %q", plan, c.want)
+				}
+			}
 			p, err := w.client("h3").MoveOff(t.Context(), "web1", c.to, c.prefer)
 			got := fmt.Sprint(err)
 			if err == nil && p.Transfer.Move && p.Phase == core.Off {

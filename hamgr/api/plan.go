@@ -55,6 +55,11 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work, reuseProofs bool) ([
 	if err := w.validate(); err != nil {
 		return nil, err
 	}
+	if p := st.Protections[q.Move]; p.Phase == core.Off {
+		if to, err := s.rules().MoveOff(p, q.To); err != nil {
+			return []core.GuestPlan{{Domain: p.Domain, From: p.Primary, To: to, Off: true, Stays: apiv1.AsError(err).Message}}, nil
+		}
+	}
 
 	s.preview(ctx, w, func(p core.Protection) string {
 		to := w.destination(p)
