@@ -58,7 +58,7 @@ func (c *compressor) compress(out []byte, t Type, payload []byte) (_ []byte, ok 
 
 	start, body := len(out), len(out)+headerSize+2
 	out = slices.Grow(out, headerSize+2+s2.MaxEncodedLen(len(payload)))
-	size := len(s2.Encode(out[body:cap(out)], payload))
+	size := len(s2.Encode(out[body:cap(out)], payload)) //nolint:staticcheck // The wire format is S2.
 	if size > len(payload)-len(payload)/8 {
 		c.backoff = min(2*c.backoff+1, maxSkipped)
 		c.skip = c.backoff
