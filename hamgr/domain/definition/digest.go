@@ -80,6 +80,9 @@ func digestDomain(d *libvirtxml.Domain) (string, error) {
 	devices.Watchdogs = slices.DeleteFunc(devices.Watchdogs, func(w libvirtxml.DomainWatchdog) bool {
 		return w.Model == "itco" && w.Action == "reset" // built into the q35 machine
 	})
+	for i := range devices.Videos {
+		devices.Videos[i].Model.Device = ""
+	}
 	for i := range devices.Disks {
 		disk := &devices.Disks[i]
 		disk.BackingStore, disk.Mirror = nil, nil

@@ -25,3 +25,13 @@ func TestDigestXML(t *testing.T) {
 		}
 	}
 }
+
+// TestStoredDigestStillMatches has a definition as libvirt 12 completes it, and the digest that release 0.1.3313 stored.
+func TestStoredDigestStillMatches(t *testing.T) {
+	const stored = "0ebe9a9d1a2008e9500f59141a180c16f675d512480788ce5f621b51273577ac"
+	got, err := digestXML(`<domain type='kvm'><name>g1</name><devices>
+<video><model type='vga' vram='16384' heads='1' primary='yes' device='VGA'/></video></devices></domain>`)
+	if err != nil || got != stored {
+		t.Errorf("got %s (%v), want %s", got, err, stored)
+	}
+}
