@@ -18,7 +18,6 @@ func (r *replica) completeOff() error {
 		r.giveUp(telling, err.Error())
 		return err
 	}
-	r.host.work.Go(r.removeOlderDisks)
 	return nil
 }
 
@@ -28,6 +27,7 @@ func (r *replica) keepOff() error {
 	if err := r.flushOff(); err != nil {
 		return fmt.Errorf("flush the disks on %s: %w", r.node.Name, err)
 	}
+	defer r.host.work.Go(r.removeOlderDisks) // Otherwise each failed definition would leave another copy.
 	if !r.hello.Move {
 		return nil
 	}

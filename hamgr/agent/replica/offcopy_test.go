@@ -157,3 +157,19 @@ func TestFullDiskEndsATransfer(t *testing.T) {
 		t.Errorf("got the problem %q, want a full disk", got)
 	}
 }
+
+func TestFailingMovesLeaveOneCopy(t *testing.T) {
+	c := newOffCluster(t, true)
+	c.Define = func(context.Context, *virt.Host, standby.Spec) error { return errors.New("invalid definition") }
+	for range 3 {
+		c.begin(core.MoveOff)
+		if err := c.finish(); err == nil {
+			t.Fatal("got a commit, want none")
+		}
+	}
+	check.Until(t, "the earlier copies are deleted", func() bool {
+		copies, err := c.copiesOf(guestOf(c.guest()))
+		return err == nil && len(copies) == 1
+	})
+	c.wantBootable(core.RolePrimary)
+}
