@@ -25,7 +25,7 @@ type Transfer struct {
 
 	Problem  string    `json:"problem,omitempty"` // why the last attempt has failed; empty during an attempt
 	FailedAt time.Time `json:"failed_at,omitzero"`
-	Failures int       `json:"failures,omitempty"` // of the attempts with this host
+	Failures int       `json:"failures,omitempty"` // of all attempts, also those with other hosts
 }
 
 // Active reports whether the primary is to send the disks now.
@@ -54,6 +54,8 @@ func beginTransfer(s *State, p *Protection, c Command) (Event, bool, error) {
 		next.Requested, next.Home = true, c.Home
 	case p.Transfer.Host == c.Backup:
 		next = p.Transfer
+	default: // The pause after a failure keeps growing.
+		next.Failures = p.Transfer.Failures
 	}
 	next.Move, next.Problem = next.Requested || c.Planned, ""
 	if p.Spare.Complete {

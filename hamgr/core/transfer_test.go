@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -287,15 +288,15 @@ func TestFailingCopyTriesEachHostOnce(t *testing.T) {
 	c := newOffCluster(t)
 	c.withdraw()
 	c.failing = map[string]bool{"h2": true, "h3": true}
-	c.run(5 * time.Minute)
+	c.run(6 * time.Minute)
 	c.want("h1 h4", 2*transferAttempts+1)
 
 	c = newOffCluster(t)
 	c.withdraw()
 	c.failing = map[string]bool{"h2": true, "h3": true, "h4": true}
-	c.run(5 * time.Minute)
+	c.run(45 * time.Minute) // Each host has had its attempts.
 	clear(c.failing)
-	c.run(5 * time.Minute)
+	c.run(11 * time.Minute)
 	wantEqual(t, "the host in the end", c.SecondCopy(c.guest()), "h4")
 }
 
@@ -362,4 +363,43 @@ func TestSimultaneousCopiesGoToDifferentHosts(t *testing.T) {
 	}
 	wantEqual(t, "equal hosts", strings.Join(lose(""), " "), "h3 h1 h5 h4")
 	wantEqual(t, "a better host", strings.Join(lose("h1"), " "), "h3 h1 h1 h1")
+}
+
+func TestFailingMoveBacksOffAcrossHosts(t *testing.T) {
+	c := newOffCluster(t)
+	c.failing = map[string]bool{"h2": true, "h3": true, "h4": true}
+	c.drain(Node{Name: "h1"})
+	attempts := 0
+	for range time.Hour / time.Second {
+		c.run(time.Second)
+		if c.guest().Transfer.Active() {
+			attempts++
+		}
+		c.Events = nil // Other guests' events have replaced them.
+	}
+	wantEqual(t, "the attempts in an hour", attempts, 12)
+}
+
+func TestRefusedGuestGivesUpItsTurn(t *testing.T) {
+	for refusals, want := range map[int]bool{askedAtOnce - 1: false, askedAtOnce: true} {
+		c := newOffCluster(t)
+		for _, host := range []string{"h5", "h6", "h7"} {
+			c.addHost(host)
+		}
+		c.startSync(Order{Domain: "a"}, "h1", "h2")
+		c.commit("a", Command{Kind: Synced})
+		c.stop("a")
+		c.remove("h2")
+		refusing := []string{"h3", "h4", "h5", "h6"}[:refusals]
+		c.view.Unfit = func(p Protection, host string) (string, bool) {
+			if p.Domain == "a" && slices.Contains(refusing, host) {
+				return "it is full", true
+			}
+			return "", p.Domain != "a"
+		}
+		c.run(time.Minute)
+		if got := c.SecondCopy(c.guest()) != ""; got != want {
+			t.Errorf("after %d refusals of the first guest: got a copy of the second: %t, want %t", refusals, got, want)
+		}
+	}
 }

@@ -108,7 +108,7 @@ func (d *decider) attemptTransfer(p Protection, moves bool) decision {
 
 	asked := len(d.placement.questions)
 	host, found := d.transferHost(p)
-	if (found || len(d.placement.questions) > asked) && !d.placement.inspects {
+	if !d.placement.inspects && (found || len(d.placement.questions) > asked && !d.isOftenRefused(p)) {
 		d.sending()[p.Primary] = sender{p.Domain, host}
 	}
 	switch {
@@ -118,6 +118,18 @@ func (d *decider) attemptTransfer(p Protection, moves bool) decision {
 		return propose(p, Command{Kind: CopyOff, Backup: host, Planned: true, Cause: p.Primary + " is drained"})
 	}
 	return propose(p, Command{Kind: CopyOff, Backup: host, Cause: "it is off, and needs a new replica"})
+}
+
+// isOftenRefused reports whether a whole round of hosts has refused a guest. Asking all the others takes long in a large
+// cluster, and may never end, so the primary's other guests do not wait for that.
+func (d *decider) isOftenRefused(p Protection) bool {
+	guest, refusals := p.asBooted(), 0
+	for _, host := range d.placement.nodes {
+		if why, _ := d.view.unfit(guest, host); why != "" {
+			refusals++
+		}
+	}
+	return refusals >= askedAtOnce
 }
 
 // sender describes a primary's transfer. Its host is empty while the candidates are being asked.
@@ -143,7 +155,7 @@ func (d *decider) transferHost(p Protection) (host string, found bool) {
 	t, guest := p.Transfer, p.asBooted()
 	guest.Destination = t.Host
 	var avoided []string
-	if t.Failures < transferAttempts {
+	if t.Failures == 0 || t.Failures%transferAttempts != 0 {
 		avoided = d.needlesslyBusy(guest)
 	} else {
 		avoided = d.failedHosts(p)
