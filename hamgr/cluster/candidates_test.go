@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -20,4 +22,44 @@ func TestAskRefreshesThePoolsOfThePresentHost(t *testing.T) {
 			t.Errorf("got the pools %v for %s, want its own", got, host)
 		}
 	}
+}
+
+// Each question about a guest that is off starts a QEMU on its host.
+func TestRefusalsOfAGuestThatIsOffLastLonger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHosts()
+		h.unfit["h2"] = errors.New("it is full")
+		c, s := NewCandidates(h), core.State{Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}}}
+		p := core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Phase: core.Off}}
+		p.Spare.Node = "h3"
+		known := func(p core.Protection) bool {
+			_, known := c.Unfit(s.Nodes, time.Now())(p, "h2")
+			return known
+		}
+		for range time.Hour / time.Second {
+			if time.Sleep(time.Second); !known(p) {
+				c.Ask(t.Context(), s, p, []string{"h2"})
+			}
+		}
+		if h.asked["h2"] != 19 {
+			t.Errorf("got %d questions in an hour, want 19", h.asked["h2"])
+		}
+
+		time.Sleep(10 * time.Minute) // The guest waits for its turn.
+		c.Ask(t.Context(), s, p, []string{"h2"})
+		if time.Sleep(5 * time.Minute); !known(p) {
+			t.Error("got a shorter pause after a late question")
+		}
+
+		started := p
+		if started.Phase = core.Solo; known(started) {
+			t.Error("got the old refusal after a start")
+		}
+		for _, host := range []string{"h1", "h3"} {
+			if s.Nodes[host] = (core.Node{Name: host, Drained: true}); known(p) {
+				t.Errorf("got the old refusal during the drain of %s", host)
+			}
+			s.Nodes[host] = core.Node{Name: host}
+		}
+	})
 }
