@@ -90,6 +90,23 @@ func TestWhyACopyCanBeDeletedOrNot(t *testing.T) {
 		p.Owner = core.Owner{Primary: "h2", Backup: backup, Phase: phase, Generation: 5}
 		return core.State{Protections: map[string]core.Protection{"web1": p}}
 	}
+	off := func(spare string, complete bool, receiver string) core.State {
+		s := protected(core.Off, "")
+		p := s.Protections["web1"]
+		p.Spare, p.Transfer = core.Spare{Node: spare, Complete: complete}, core.Transfer{Host: receiver}
+		s.Protections["web1"], s.Nodes = p, map[string]core.Node{spare: {Name: spare}}
+		return s
+	}
+	edited := func(change func(*core.Protection)) core.State {
+		s := off("h3", true, "")
+		p := s.Protections["web1"]
+		change(&p)
+		s.Protections["web1"] = p
+		return s
+	}
+	duplicated := edited(func(p *core.Protection) { p.Copies = []string{"h1"} })
+	here := edited(func(p *core.Protection) { p.Primary = "h1" })
+	const replaced = "yes: it is outdated; the guest's newest disks were last seen on h2 and h3"
 	endedOn := func(host string) core.State {
 		return core.State{Ended: map[string]core.Ended{"web1": {UUID: "u", Primary: host, Generation: 5}}}
 	}
@@ -100,15 +117,23 @@ func TestWhyACopyCanBeDeletedOrNot(t *testing.T) {
 		diverged bool
 		want     string
 	}{
-		"unreadable":         {endedOn("h2"), core.RoleReplica, core.CopyUnknown, false, "unknown: a problem"},
-		"the replica":        {protected(core.Protected, "h1"), core.RoleReplica, core.CopyUpToDate, false, "no: "},
-		"the only spare":     {protected(core.Solo, ""), core.RoleReplica, core.CopyOutdated, false, "no: "},
-		"unfinished":         {protected(core.Solo, ""), core.RoleReplica, core.CopyInconsistent, false, "no: "},
-		"a third copy":       {protected(core.Protected, "h3"), core.RoleReplica, core.CopyOutdated, false, "yes: it is outdated"},
-		"diverged":           {protected(core.Protected, "h3"), core.RolePrimary, core.CopyOutdated, true, "maybe: it may have writes"},
-		"unprotected":        {endedOn("h2"), core.RoleReplica, core.CopyOutdated, false, "yes: it is outdated"},
-		"its last disks":     {endedOn("h1"), core.RolePrimary, core.CopyUpToDate, false, "maybe: it has the last data"},
-		"of a guest unknown": {core.State{}, core.RoleReplica, core.CopyOutdated, false, "maybe: it may have writes"},
+		"unreadable":           {endedOn("h2"), core.RoleReplica, core.CopyUnknown, false, "unknown: a problem"},
+		"the replica":          {protected(core.Protected, "h1"), core.RoleReplica, core.CopyUpToDate, false, "no: "},
+		"the only spare":       {protected(core.Solo, ""), core.RoleReplica, core.CopyOutdated, false, "no: "},
+		"unfinished":           {protected(core.Solo, ""), core.RoleReplica, core.CopyInconsistent, false, "no: "},
+		"a third copy":         {protected(core.Protected, "h3"), core.RoleReplica, core.CopyOutdated, false, "yes: it is outdated"},
+		"diverged":             {protected(core.Protected, "h3"), core.RolePrimary, core.CopyOutdated, true, "maybe: it may have writes"},
+		"replaced while off":   {off("h3", true, ""), core.RoleReplica, core.CopyOutdated, false, replaced},
+		"left while off":       {off("h3", true, ""), core.RolePrimary, core.CopyOutdated, false, replaced},
+		"off and diverged":     {off("h3", true, ""), core.RolePrimary, core.CopyOutdated, true, "maybe: it may have writes"},
+		"off with a duplicate": {duplicated, core.RolePrimary, core.CopyOutdated, false, "no: "},
+		"off on this host":     {here, core.RoleReplica, core.CopyOutdated, false, "no: "},
+		"off with one copy":    {off("h3", false, ""), core.RoleReplica, core.CopyOutdated, false, "no: "},
+		"the second copy":      {off("h1", true, ""), core.RoleReplica, core.CopyUpToDate, false, "no: "},
+		"being received":       {off("h3", true, "h1"), core.RoleReplica, core.CopyOutdated, false, "no: "},
+		"unprotected":          {endedOn("h2"), core.RoleReplica, core.CopyOutdated, false, "yes: it is outdated"},
+		"its last disks":       {endedOn("h1"), core.RolePrimary, core.CopyUpToDate, false, "maybe: it has the last data"},
+		"of a guest unknown":   {core.State{}, core.RoleReplica, core.CopyOutdated, false, "maybe: it may have writes"},
 	} {
 		var found diskstore.Copy
 		found.Domain, found.UUID, found.Problem = "web1", "u", "a problem"

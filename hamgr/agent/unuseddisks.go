@@ -194,6 +194,10 @@ func judgeCopy(c diskstore.Copy, s core.State) (apiv1.Deletable, string) {
 	switch stays := protocol.DisksStay(c.Copy, s); {
 	case c.State == core.CopyUnknown:
 		return apiv1.DeletableUnknown, c.Problem
+	case protected && superseded && isThirdCopy(c, s):
+		p := s.Protections[c.Domain]
+		return apiv1.DeletableYes, fmt.Sprintf("it is %s; the guest's newest disks were last seen on %s and %s",
+			c.State, p.Primary, p.Spare.Node)
 	case protected && !c.Diverged && (stays == protocol.Always || c.State == core.CopyInconsistent):
 		return apiv1.DeletableNo, ""
 	case superseded:
@@ -202,4 +206,12 @@ func judgeCopy(c diskstore.Copy, s core.State) (apiv1.Deletable, string) {
 		return apiv1.DeletableMaybe, "it has the last data of a guest that no longer uses it"
 	}
 	return apiv1.DeletableMaybe, mayHaveWrites
+}
+
+// isThirdCopy reports whether a guest is off, and has two current copies on other hosts. hamgr keeps such a copy, because
+// the state of a guest that is off does not show whether those hosts still exist.
+func isThirdCopy(c diskstore.Copy, s core.State) bool {
+	p := s.Protections[c.Domain]
+	needed := slices.Contains([]string{p.Primary, p.Spare.Node, p.Transfer.Host}, c.Host)
+	return p.Phase == core.Off && s.SecondCopy(p) != "" && s.TransferObstacle(p) == "" && !needed
 }
