@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // unusedDisksTimeout limits the request to a host, which reads the headers of all its images.
@@ -42,6 +43,23 @@ func (s *Server) unusedDisks(r *http.Request, _ json.RawMessage) (any, error) {
 	asking.Wait()
 
 	list := append([]apiv1.UnusedDisk{}, slices.Concat(answers...)...)
+	for i := range list {
+		doubtIfUnconfirmed(&list[i], st, reachable)
+	}
 	slices.SortStableFunc(list, func(a, b apiv1.UnusedDisk) int { return cmp.Compare(a.Domain, b.Domain) })
 	return list, nil
+}
+
+// doubtIfUnconfirmed withdraws the answer that a disk can be deleted, if its guest is off and a host with the newest disks
+// is not reachable. Such a guest keeps its state when that host dies, so the disk may be all that is left.
+func doubtIfUnconfirmed(d *apiv1.UnusedDisk, st core.State, reachable []string) {
+	p := st.Protections[d.Domain]
+	if p.Phase != core.Off {
+		return
+	}
+	for _, host := range []string{p.Primary, st.SecondCopy(p)} {
+		if d.Deletable == apiv1.DeletableYes && host != "" && !slices.Contains(reachable, host) {
+			d.Deletable, d.Reason = apiv1.DeletableUnknown, host+" has the guest's newest disks, and could not be asked"
+		}
+	}
 }
