@@ -20,7 +20,8 @@ func (s *Server) moveOff(r *http.Request, p core.Protection, q apiv1.FailoverReq
 	if err != nil {
 		return nil, err
 	}
-	if p.Transfer.Move && p.Transfer.Host == to { // The request is being repeated.
+	// A repeated request changes nothing. A drain's move may pause for minutes after a failure, so it is replaced.
+	if t := p.Transfer; t.Move && t.Host == to && (t.Requested || t.Active()) {
 		return p, nil
 	}
 

@@ -136,3 +136,20 @@ func TestHostWithTheReplicaOfAStoppedGuestIsRemovedOnlyIfItIsDown(t *testing.T) 
 	w.set(func() { w.live["h3"] = silent })
 	check.Must(t, remove())
 }
+
+func TestMoveEndsThePauseAfterAFailureOfADrain(t *testing.T) {
+	w := worldWithStoppedGuest(t)
+	commit := func(c core.Command) {
+		c.Domain, c.Generation = "web1", w.agreed.Protections["web1"].Generation
+		w.must(t, c)
+	}
+	commit(core.Command{Kind: core.CopyOff, Backup: "h4", Planned: true})
+	moving := w.agreed.Protections["web1"]
+	if p, err := w.client("h3").MoveOff(t.Context(), "web1", "h4", false); err != nil || p.Generation != moving.Generation {
+		t.Errorf("got generation %d and %v, want the running attempt to continue", p.Generation, err)
+	}
+	commit(core.Command{Kind: core.CopyOffFailed, Cause: "no space"})
+	if p, err := w.client("h3").MoveOff(t.Context(), "web1", "h4", false); err != nil || !p.Transfer.Active() {
+		t.Errorf("got %+v and %v, want a new attempt", p.Transfer, err)
+	}
+}
