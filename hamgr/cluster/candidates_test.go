@@ -63,3 +63,18 @@ func TestRefusalsOfAGuestThatIsOffLastLonger(t *testing.T) {
 		}
 	})
 }
+
+func TestDrainSoonNoticesThatAHostTakesAGuestThatIsOff(t *testing.T) {
+	c := NewCandidates(newHosts())
+	nodes := map[string]core.Node{"h1": {Name: "h1", Drained: true}, "h2": {Name: "h2"}}
+	p := core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Phase: core.Off}}
+	now := time.Now()
+	for range 10 {
+		c.note(questionOf(p, nodes, "h2"), errors.New("it is full"), now)
+	}
+	for after, want := range map[time.Duration]bool{maxUnfitFor: true, maxUnfitFor + 1: false} {
+		if _, known := c.Unfit(nodes, now.Add(after))(p, "h2"); known != want {
+			t.Errorf("after %v: got a refusal: %t, want %t", after, known, want)
+		}
+	}
+}
