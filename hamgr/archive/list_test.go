@@ -26,6 +26,12 @@ func TestUnsearchableDirectoryMayBeABackup(t *testing.T) {
 	}
 }
 
+func TestRenamedDirectoryHasNoGuest(t *testing.T) {
+	if got := (Unreadable{Dir: "/backups/old"}).Guest(); got != "" {
+		t.Errorf("got %q, want no name", got)
+	}
+}
+
 func TestListSeveralGuests(t *testing.T) {
 	dir, g := t.TempDir(), newGuest()
 	protection := &apiv1.ProtectRequest{Prefer: "h2"}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/internal/asuser"
@@ -53,4 +54,17 @@ func TestRemoveImagesContinuesAfterAnError(t *testing.T) {
 		t.Errorf("got %v, want the error of the missing image", err)
 	}
 	wantEntries(t, dir, 0)
+}
+
+func TestRestoreUnderAnotherName(t *testing.T) {
+	b, to := newGuest().night(t, t.TempDir(), 4), t.TempDir()
+	partial := func(guest string) string {
+		return filepath.Join(to, baseName(guest, b.Time.AddDate(0, 0, -1))+partialInfix+"vda"+imageSuffix)
+	}
+	check.Must(t, errors.Join(os.WriteFile(partial("clone"), nil, 0o600), os.WriteFile(partial(b.Domain), nil, 0o600)))
+	images, err := chainOf(t, b).ExtractFor(t.Context(), "clone", asuser.Self, to, nil)
+	check.Must(t, err)
+	if !strings.HasPrefix(images["vda"], to+"/clone-") || mayExist(partial("clone")) || !mayExist(partial(b.Domain)) {
+		t.Errorf("got %v, want images with the new name, and only its partial image to be removed", images)
+	}
 }

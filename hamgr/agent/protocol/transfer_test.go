@@ -36,3 +36,12 @@ func TestGuestThatStartsDuringItsMoveIsCutOff(t *testing.T) {
 		}
 	}
 }
+
+func TestGuestIsNotReconnectedDuringItsMove(t *testing.T) {
+	for move, want := range map[bool]bool{true: false, false: true} {
+		s := stateWithTransfer(core.Transfer{Host: "h3", Move: move})
+		if got := CareOf("h1", "g1", s, Local{UUID: "u", CutOff: true}); got.Reconnect != want || got.CutOff {
+			t.Errorf("move %t: got %+v, want a reconnection: %t", move, got, want)
+		}
+	}
+}

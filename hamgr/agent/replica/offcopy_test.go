@@ -5,13 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -172,4 +176,72 @@ func TestFailingMovesLeaveOneCopy(t *testing.T) {
 		return err == nil && len(copies) == 1
 	})
 	c.wantBootable(core.RolePrimary)
+}
+
+func TestTransferThatCannotBeFlushedDefinesNoGuest(t *testing.T) {
+	for _, kind := range []core.Kind{core.CopyOff, core.MoveOff} {
+		t.Run(string(kind), func(t *testing.T) {
+			c := newOffCluster(t, true)
+			c.begin(kind)
+			r, err := c.borrow("g1", c.hello.Generation)
+			must(t, err)
+			defer r.users.Done()
+			_ = r.disks.Fail(errors.New("a bad sector")) // It returns that error.
+			err = r.completeOff()
+			if err == nil || !strings.Contains(err.Error(), "flush the disks on h2") || len(c.defined) > 0 {
+				t.Errorf("got %v and %d definitions, want a failed flush and none", err, len(c.defined))
+			}
+		})
+	}
+}
+
+func TestIncompleteCopyIsNotPromotedForAMove(t *testing.T) {
+	c := newOffCluster(t, true)
+	c.begin(core.MoveOff)
+	r, err := c.borrow("g1", c.hello.Generation)
+	must(t, err)
+	defer r.users.Done()
+	if err := r.keepOff(); !errors.Is(err, storage.ErrIncomplete) || len(c.defined) > 0 {
+		t.Errorf("got %v and %d definitions, want %v and none", err, len(c.defined), storage.ErrIncomplete)
+	}
+}
+
+func TestCompleteCopyOfAGuestThatIsOffStaysComplete(t *testing.T) {
+	c := newOffCluster(t, true)
+	c.begin(core.CopyOff)
+	must(t, c.finish())
+	c.decide(core.CopiedOff)
+	if c.withdrawCompleteness(t.Context(), c.guest()); !c.guest().Spare.Complete {
+		t.Error("got an incomplete replica")
+	}
+}
+
+func TestMoveRequestIsAnsweredOnlyIfItIsComplete(t *testing.T) {
+	c := newCluster(t, false)
+	for request, answered := range map[string]bool{`{"domain":"none"}` + "\n": true, "QEVM\n": false} {
+		here, there := net.Pipe()
+		go func() {
+			defer there.Close()
+			c.serveMove(there)
+		}()
+		_, err := here.Write([]byte(request))
+		must(t, err)
+		var answer node.MoveAnswer
+		if err := node.ReadMoveMessage(here, &answer); (err == nil) != answered || (answer.Refused != "") != answered {
+			t.Errorf("%q: got %+v and %v, want a refusal: %t", request, answer, err, answered)
+		}
+	}
+}
+
+func TestMoveIsNotAcknowledgedWithoutAPromotion(t *testing.T) {
+	c := newOffCluster(t, true)
+	c.begin(core.MoveOff)
+	r, err := c.borrow("g1", c.hello.Generation)
+	must(t, err)
+	err = os.Mkdir(filepath.Join(filepath.Dir(r.disks.Path(0)), "replica.promoted"), 0o700)
+	r.users.Done()
+	must(t, err)
+	if err := c.finish(); err == nil || len(c.defined) > 0 || !strings.Contains(c.guest().Transfer.Problem, "change the role") {
+		t.Errorf("got %v, %+v and %d definitions, want a failed flush and none", err, c.guest().Transfer, len(c.defined))
+	}
 }

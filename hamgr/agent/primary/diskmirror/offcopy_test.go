@@ -1,12 +1,16 @@
 package diskmirror
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"log/slog"
 	"maps"
+	"net"
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -71,12 +76,16 @@ func TestSendOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, qemu := mirrorOnFakeQEMU(t, content)
-			m.session.Accepted.Since = c.since
+			var ended error
+			m.session.Accepted.Since, m.session.Abort = c.since, func(err error) { ended = err }
 			result := receiveOff(t, m)
 			err := m.sendOff(func() error { return c.changed })
 			got := result()
 			if !errors.Is(err, c.changed) || got.ended != (c.changed == nil) || !maps.Equal(got.content, c.want) {
 				t.Errorf("got %v and %+v, want %v and %v", err, got, c.changed, c.want)
+			}
+			if want := cmp.Or(c.changed, errClosed); !errors.Is(ended, want) {
+				t.Errorf("got the end %v of the session, want %v", ended, want)
 			}
 			if qemu.job != "" {
 				t.Error("got a mirror job, want none")
@@ -160,4 +169,97 @@ func TestOffImagesOfADeviceAreCompared(t *testing.T) {
 	if err := images.Record(n, "u", "second"); !errors.Is(err, unix.ENOTDIR) {
 		t.Errorf("got %v, want the error of the write", err)
 	}
+}
+
+// sendToPeer calls SendOff for a guest without disks. peer plays the other host.
+func sendToPeer(t *testing.T, peer func(*wire.Receiver), unchanged func(*wire.Sender) error) (cause, err error) {
+	n := node.New(node.Config{RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, emptyCluster{})
+	ctx, abort := context.WithCancelCause(t.Context())
+	defer abort(nil)
+	here, there := net.Pipe()
+	s := Session{Sender: wire.NewSender(here), Abort: abort}
+	defer s.Sender.Close()
+	go peer(wire.NewReceiver(there))
+	err = SendOff(ctx, n, n.Log, s, nil, func() error { return unchanged(s.Sender) })
+	return context.Cause(ctx), err
+}
+
+func TestSendOffWaitsForTheCommit(t *testing.T) {
+	for delay, want := range map[time.Duration]error{offCommitTimeout - time.Second: errClosed, 2 * offCommitTimeout: errCopyStall} {
+		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(delay)
+			cause, err := sendToPeer(t, func(r *wire.Receiver) {
+				if _, err := r.Next(); err == nil {
+					time.Sleep(delay)
+					_ = r.Commit(wire.Committed{Epoch: 1}) // The sender may have left.
+				}
+			}, func(*wire.Sender) error { return nil })
+			if !errors.Is(cause, want) || (err == nil) != errors.Is(want, errClosed) {
+				t.Errorf("after %v: got %v and the cause %v, want %v", delay, err, cause, want)
+			}
+		})
+	}
+}
+
+func TestSendOffReturnsAFailedEnd(t *testing.T) {
+	_, err := sendToPeer(t, func(*wire.Receiver) {}, func(s *wire.Sender) error {
+		s.Close()
+		return nil
+	})
+	if err == nil {
+		t.Error("got no error from a closed connection")
+	}
+}
+
+func TestSendOffChecksTheImagesOnlyAfterTheLastWrite(t *testing.T) {
+	m, _ := mirrorOnFakeQEMU(t, blocks{})
+	m.session.Accepted.Since = &wire.Moment{}
+	result := receiveOff(t, m)
+	m.queue.fail(unix.EIO)
+	if err := m.sendOff(func() error { return errImagesChanged }); !errors.Is(err, unix.EIO) || result().ended {
+		t.Errorf("got %v, want the error of the queue, and no commit", err)
+	}
+}
+
+func TestSendOffWithoutDisksNeedsNoQEMU(t *testing.T) {
+	m := mirrorWithoutQEMU(t)
+	m.session.Abort, m.session.Progress = func(error) {}, func(_, _ uint64) { t.Error("got progress without disks") }
+	m.monitor = func() *qmp.Client {
+		t.Fatal("QEMU was asked")
+		return nil
+	}
+	result := receiveOff(t, m)
+	if err := m.sendOff(func() error { return nil }); err != nil || !result().ended {
+		t.Errorf("got %v, want a commit", err)
+	}
+}
+
+func TestOffImagesTrustOnlyAMatchingNote(t *testing.T) {
+	path := t.TempDir() + "/vda.raw"
+	rewrite(t, path)
+	n := &node.Node{Config: node.Config{DataDir: t.TempDir()}}
+	for name, c := range map[string]struct {
+		edit             func(*imagesNote)
+		known, unchanged bool
+	}{
+		"without ctimes": {func(note *imagesNote) { note.Ctimes = nil }, true, false},
+		"uncertain":      {func(note *imagesNote) { note.Certain = false }, false, true},
+		"another size":   {func(note *imagesNote) { note.Images[0].Size++ }, false, false},
+	} {
+		disks := []image.Disk{{Target: "vda", Image: image.Image{Path: path}}}
+		before := ObserveOff(disks)
+		c.edit(&before.note)
+		check.Must(t, before.Record(n, "u", "first"))
+		known, err := ObserveOff(disks).Known(n, "u"), before.Check(t.Context())
+		if (known != nil) != c.known || (err == nil) != c.unchanged {
+			t.Errorf("%s: got %v and %v, want a commit: %t, and no change: %t", name, known, err, c.known, c.unchanged)
+		}
+	}
+}
+
+func TestRecordLeavesTheObservationAsItWas(t *testing.T) {
+	n := &node.Node{Config: node.Config{DataDir: t.TempDir()}}
+	images := ObserveOff([]image.Disk{{Target: "vda", Image: image.Image{Path: "rbd:pool/vda"}}})
+	check.Must(t, images.Record(n, "u", "first"))
+	check.Must(t, images.Check(t.Context()))
 }

@@ -36,8 +36,10 @@ type offSite struct {
 	node  *node.Node
 	image string
 	xml   string
+	disk  image.Disk
 
-	// at runs before a step, and makes it fail by returning an error. The steps are open, hello, commit and report.
+	// at runs before a step, and makes it fail by returning an error. The steps are open, hello, commit and report,
+	// and the kinds of commands.
 	at       map[string]func() error
 	accepted wire.Accepted
 
@@ -50,6 +52,7 @@ func newOffSite(t *testing.T) *offSite {
 	s.at, s.accepted = map[string]func() error{}, wire.Accepted{Off: true, Since: &wire.Moment{}}
 	check.Must(t, os.WriteFile(s.image, make([]byte, 4096), 0o600))
 	check.Must(t, os.Chtimes(s.image, time.Time{}, time.Unix(1000, 0)))
+	s.disk = image.Disk{Target: "vda", Size: 4096, File: true, Image: image.Image{Path: s.image, Format: "raw"}}
 	s.Protect(core.Order{Domain: "g1", UUID: offUUID, Mode: core.Buffer, Disks: true}, "h1", "h2")
 	s.Do("g1", core.Command{Kind: core.ShutDown})
 
@@ -81,6 +84,9 @@ func (s *offSite) step(name string) error {
 }
 
 func (s *offSite) Propose(ctx context.Context, c core.Command) error {
+	if err := s.step(string(c.Kind)); err != nil {
+		return err
+	}
 	if c.Kind == core.CopiedOff || c.Kind == core.MovedOff {
 		if err := s.step("report"); err != nil {
 			return err
@@ -98,8 +104,7 @@ func (s *offSite) transfer(kind core.Kind) core.Protection {
 			return nil, err
 		}
 		s.open = true
-		disk := image.Disk{Target: "vda", Size: 4096, File: true, Image: image.Image{Path: s.image, Format: "raw"}}
-		return &image.Off{Disks: []image.Disk{disk}, Close: func() { s.open = false }}, nil
+		return &image.Off{Disks: []image.Disk{s.disk}, Close: func() { s.open = false }}, nil
 	}
 	c.connect = func(hello wire.Hello) error {
 		if err := s.step("hello"); err != nil {
@@ -133,6 +138,12 @@ func (s *offSite) onGuest(do func(*libvirt.Domain) error) error {
 func (s *offSite) dropDisks() {
 	check.Must(s.t, s.node.Libvirt.Define(s.t.Context(), bareXML))
 	s.Edit("g1", func(p *core.Protection) { p.Disks, p.Keeper, p.Spare = false, "", core.Spare{} })
+}
+
+// breakCopies makes the directory of the guest's copies unreadable.
+func (s *offSite) breakCopies() error {
+	dir := s.node.DisksOf("g1", offUUID)
+	return errors.Join(os.RemoveAll(dir), os.Symlink(dir, dir))
 }
 
 func (s *offSite) start() error { return s.onGuest((*libvirt.Domain).Create) }
@@ -214,6 +225,30 @@ func TestTransferIsRefusedBeforeItsSession(t *testing.T) {
 		},
 		"its domain type is test": func(s *offSite) error {
 			return s.node.Libvirt.Define(s.t.Context(), strings.Replace(s.xml, "kvm", "test", 1))
+		},
+		"start it once": func(s *offSite) error {
+			s.disk.Shared = "nfs"
+			return nil
+		},
+		"no such file": func(s *offSite) error {
+			s.at["open"] = func() error { return os.Remove(s.image) }
+			return nil
+		},
+		"vda.own.qcow2": func(s *offSite) error {
+			s.disk.Image.Path = s.t.TempDir() + "/vda.own.qcow2"
+			return os.Mkdir(s.disk.Image.Path, 0o700)
+		},
+		"not a directory": func(s *offSite) error {
+			return os.WriteFile(s.node.DiskDir+"/merges", nil, 0o600)
+		},
+		"update the definition": (*offSite).breakCopies,
+		"keep the detached disks": func(s *offSite) error {
+			s.at["open"] = s.breakCopies
+			return nil
+		},
+		"read the UEFI variables": func(s *offSite) error {
+			firmware := `<loader readonly="yes" type="pflash">/code.fd</loader><nvram>` + s.t.TempDir() + `</nvram></os>`
+			return s.node.Libvirt.Define(s.t.Context(), strings.Replace(s.xml, "</os>", firmware, 1))
 		},
 		"disk vda": func(s *offSite) error {
 			s.node.Storage.NoteFailure(s.image, "a bad sector")

@@ -54,3 +54,12 @@ func TestDefinitionIsReadAgainBeforeTheMirror(t *testing.T) {
 		t.Errorf("got %v, want a refusal of the current definition", err)
 	}
 }
+
+func TestGuestThatIsOffNeedsTheDefinitionOfItsNewestDisks(t *testing.T) {
+	redefined := apiv1.GuestDisks{Disks: []apiv1.DiskFile{{Target: "vda", Newest: "/new", Defined: "/old"}}}
+	for phase, refused := range map[core.Phase]bool{core.Off: true, core.Solo: false} {
+		if err := refuseOutdated(core.Protection{Owner: core.Owner{Phase: phase}}, redefined, nil); (err != nil) != refused {
+			t.Errorf("%s: got %v, want a refusal: %t", phase, err, refused)
+		}
+	}
+}
