@@ -280,10 +280,15 @@ func TestRunResumesGuestsAndWatchesTheirImages(t *testing.T) {
 		info, err := h.Inspect(ctx, "web1")
 		return err == nil && info.Running() && !info.Paused()
 	})
-	check.Until(t, "its images are watched", func() bool {
+	check.Until(t, "its images are watched, and the loops for stopped guests run", func() bool {
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
-		return bytes.Contains(stacks, []byte("(*Agent).watchOverlays(")) && bytes.Contains(stacks, []byte("(*Agent).watchOwnImages("))
+		for _, loop := range []string{"watchOverlays", "watchOwnImages", "removeStandIns", "copyOffGuests"} {
+			if !bytes.Contains(stacks, []byte("(*Agent)."+loop+"(")) {
+				return false
+			}
+		}
+		return true
 	})
 	cancel()
 	check.Must(t, check.Receive(t, ended, "Run returns"))

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -79,5 +80,49 @@ func TestNeedsOfAGuestThatIsOff(t *testing.T) {
 	cluster.Do("web1", core.Command{Kind: core.ShutDown})
 	if got, err := b.a.Needs(t.Context(), "web1", false); err != nil || got.UUID != oldUUID {
 		t.Errorf("got %+v and %v, want the needs of web1", got, err)
+	}
+}
+
+func TestTransferWaitsForOtherUsersOfTheDisks(t *testing.T) {
+	for name, occupy := range map[string]func(*stoppedGuest) (release func()){
+		"a growth": func(g *stoppedGuest) func() {
+			g.a.growingOff.Store(new("web1"))
+			return func() { g.a.growingOff.Store(nil) }
+		},
+		"a job": func(g *stoppedGuest) func() {
+			g.a.guests["web1"] = &primary.Job{}
+			return func() { delete(g.a.guests, "web1") }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g, attempts := newStoppedGuest(t), 0
+			g.a.off.send = func(context.Context, *node.Node, core.Protection, func(_, _ uint64)) { attempts++ }
+			g.cluster.Do("web1", core.Command{Kind: core.CopyOff, Backup: "h3"})
+			release := occupy(g)
+			for want := range 2 {
+				g.a.startOffCopies(t.Context(), g.cluster.State())
+				if g.a.work.Wait(); attempts != want {
+					t.Errorf("got %d attempts, want %d", attempts, want)
+				}
+				release()
+			}
+		})
+	}
+}
+
+func TestTransferIsInTheStatisticsFromItsStart(t *testing.T) {
+	g, started := newStoppedGuest(t), make(chan struct{})
+	ctx, stop := context.WithCancel(t.Context())
+	defer g.a.work.Wait()
+	defer stop()
+	g.a.off.send = func(ctx context.Context, _ *node.Node, _ core.Protection, _ func(_, _ uint64)) {
+		close(started)
+		<-ctx.Done()
+	}
+	g.cluster.Do("web1", core.Command{Kind: core.CopyOff, Backup: "h3"})
+	g.a.work.Go(func() { g.a.copyOffGuests(ctx) })
+	check.Receive(t, started, "an attempt")
+	if seed := g.a.Stats()["web1"].Seed; seed == nil || seed.Percent != 0 {
+		t.Errorf("got the progress %+v, want 0%%", seed)
 	}
 }
