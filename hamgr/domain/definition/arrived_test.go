@@ -2,7 +2,12 @@ package definition
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
 	"testing"
 
 	"libvirt.org/go/libvirt"
@@ -30,5 +35,20 @@ func TestSavedMemoryPreventsAMoveAndDoesNotSurviveAnArrival(t *testing.T) {
 	check.Must(t, CheckNoSavedMemory(ctx, h, name))
 	if recorded, made := IsRecorded(h, uuid); !recorded || !made {
 		t.Errorf("got recorded = %t and made = %t, want both", recorded, made)
+	}
+}
+
+func TestArrivalForgetsTheImagesOfAnEarlierStay(t *testing.T) {
+	b := newRestoreBed(t)
+	b.host.Images.Own = b.dir
+	record := filepath.Join(b.dir, "newest", fmt.Sprintf("%x", sha256.Sum256([]byte(b.from.Name))))
+	must(t, os.MkdirAll(record+"/entry", 0o700))
+	if err := Arrived(t.Context(), b.host, b.from.Name, false); !errors.Is(err, syscall.ENOTEMPTY) {
+		t.Errorf("got %v, want the error of a record that cannot be deleted", err)
+	}
+
+	must(t, errors.Join(os.Remove(record+"/entry"), Arrived(t.Context(), b.host, b.from.Name, false)))
+	if _, err := os.Stat(record); err == nil {
+		t.Error("the record is left behind")
 	}
 }

@@ -23,3 +23,21 @@ func TestRestoredOptionsLastUntilTheGuestIsProtected(t *testing.T) {
 		t.Error("the empty directory is left behind")
 	}
 }
+
+func TestFaultsOfRestoredOptionsAreReported(t *testing.T) {
+	b := newRestoreBed(t)
+	b.host.Images.Own = b.dir
+	must(t, os.MkdirAll(filepath.Join(b.dir, "restored", b.from.UUID, "entry"), 0o700))
+	if q, err := RestoredOptions(b.dir, b.from.UUID); err == nil || q != nil {
+		t.Errorf("got %+v (%v), want an error", q, err)
+	}
+	if SetRestoredOptions(b.dir, b.from.UUID, &apiv1.ProtectRequest{}) == nil {
+		t.Error("got no error for options that cannot be stored")
+	}
+	if Record(t.Context(), b.host, b.from.Name) == nil {
+		t.Error("got no error for options that cannot be deleted")
+	}
+	if recorded, _ := IsRecorded(b.host, b.from.UUID); !recorded {
+		t.Error("the definition is not recorded")
+	}
+}

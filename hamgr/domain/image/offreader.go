@@ -68,10 +68,13 @@ func openOff(ctx context.Context, h *virt.Host, i virt.Info, start bareQEMU) (*O
 	return off, nil
 }
 
+// findEmulator is Host.Emulator. Tests replace it.
+var findEmulator = (*virt.Host).Emulator
+
 func startBareQEMU(ctx context.Context, h *virt.Host, files []mirror.Image) (*qmp.Client, func(), error) {
 	starting, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	emulator, err := h.Emulator(starting, false)
+	emulator, err := findEmulator(h, starting, false)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -141,6 +141,10 @@ func addSecret(ctx context.Context, h *virt.Host, monitor *qmp.Client, auth *lib
 	if err != nil {
 		return "", err
 	}
+	return passSecret(ctx, monitor, value)
+}
+
+func passSecret(ctx context.Context, monitor *qmp.Client, value []byte) (string, error) {
 	id := "secret-" + rand.Text()
 	return id, monitor.Execute(ctx, "object-add", qemuOptions{
 		"qom-type": "secret", "id": id, "format": "base64", "data": base64.StdEncoding.EncodeToString(value),

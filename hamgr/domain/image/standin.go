@@ -25,8 +25,8 @@ import (
 // A start by hamgr waits for the lock on the guest's merges, which is held as long as the stand-in exists. A start
 // through libvirt fails on QEMU's lock of the image. A network disk has no such lock, so there the start wins.
 
-// standInPoll is how often libvirt is asked whether the guest is still off.
-const standInPoll = 500 * time.Millisecond
+// standInPoll is how often libvirt is asked whether the guest is still off. Tests replace it.
+var standInPoll = 500 * time.Millisecond
 
 // ErrStarted means that the work on a disk was given up, because its guest is no longer off.
 var ErrStarted = errors.New("the guest was started, and keeps its present disk; repeat the command")
@@ -93,9 +93,7 @@ func (s *standIn) create(ctx context.Context) error {
 	// A start that outlived ctx would keep the disk locked.
 	return s.host.WhileStarting(context.WithoutCancel(ctx), s.name, "open the disk", func(c *libvirt.Connect) error {
 		d, err := c.DomainCreateXML(text, standInFlags)
-		if err == nil {
-			s.hold(d)
-		}
+		s.hold(d)
 		return err
 	})
 }
@@ -166,13 +164,15 @@ func destroyStandIn(ctx context.Context, h *virt.Host, name string) error {
 // awaitStart returns ErrStarted when the guest runs, or nil when ctx ends.
 func (s *standIn) awaitStart(ctx context.Context) error {
 	for wait.Sleep(ctx, standInPoll) == nil {
-		// A start that is under way usually fails on the lock. After an error, the work fails too.
-		if i, err := s.host.Inspect(ctx, s.guest.Name); err == nil && i.Lives() && i.Reason != virt.ReasonStartingUp {
+		if i, err := s.host.Inspect(ctx, s.guest.Name); err == nil && hasStarted(i) { // After an error, the work fails too.
 			return ErrStarted
 		}
 	}
 	return nil
 }
+
+// hasStarted ignores a start that is under way, which usually fails on the lock.
+func hasStarted(i virt.Info) bool { return i.Lives() && i.Reason != virt.ReasonStartingUp }
 
 // checkOff returns ErrStarted unless the guest is still off.
 func (s *standIn) checkOff(ctx context.Context) error {

@@ -54,11 +54,15 @@ func MergeOff(ctx context.Context, h *virt.Host, name, target string, progress f
 			if err := allowWritesInAppArmor(ctx, s.uuid, o.base); err != nil {
 				return err
 			}
-			job := mergeJob(target)
-			job.progress, job.afterPivot = progress, func() {} // With afterPivot, the image is flushed.
-			return runOrGiveUp(ctx, h, s.name, job)
+			return runOrGiveUp(ctx, h, s.name, standInMergeJob(target, progress))
 		})
 	})
+}
+
+func standInMergeJob(target string, progress func(done, total uint64)) blockJob {
+	job := mergeJob(target)
+	job.progress, job.afterPivot = progress, func() {} // With afterPivot, the image is flushed.
+	return job
 }
 
 // merge calls commit to merge the disk's overlay in the stand-in. The overlay stays valid until the guest runs, so the

@@ -42,17 +42,20 @@ func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n
 	return n, err
 }
 
+// These need a QEMU. Tests replace them.
+var disksOff, jobsOfOthers = image.DisksOff, foreignBlockJobs
+
 // replicatedDisks returns the guest's writable disks as a backup host will receive them.
 func replicatedDisks(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) ([]image.Disk, error) {
 	if i.IsOff() {
-		disks, err := image.DisksOff(ctx, h, i)
+		disks, err := disksOff(ctx, h, i)
 		if err := cmp.Or(err, image.CheckOverlaid(disks, copyShared)); err != nil {
 			return nil, err
 		}
 		return withSharedImages(ctx, disks, copyShared)
 	}
 
-	jobs, err := foreignBlockJobs(ctx, h, i)
+	jobs, err := jobsOfOthers(ctx, h, i)
 	if err != nil {
 		return nil, err
 	}

@@ -3,10 +3,12 @@ package standby
 import (
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -34,4 +36,24 @@ func TestDefineLeavesTheGuestOff(t *testing.T) {
 		}
 		return err
 	}))
+}
+
+func TestDefineOfAnUnknownGuest(t *testing.T) {
+	h, nvram := testDriver(t), filepath.Join(t.TempDir(), "VARS.fd")
+	spec := Spec{XML: uefiGuest(nvram, "/images/on-h1.raw"), Disks: map[string]image.Image{"vda": {Path: "/copies/vda.raw", Format: "raw"}}}
+	if err := Define(t.Context(), h, Spec{XML: "<domain"}); err == nil {
+		t.Error("got no error for a damaged definition")
+	}
+	refused := spec
+	refused.XML = strings.Replace(spec.XML, `type="test"`, `type="unheard-of"`, 1)
+	if err := Define(t.Context(), h, refused); err == nil || !strings.Contains(err.Error(), "unheard-of") {
+		t.Errorf("got %v, want libvirt's refusal", err)
+	}
+
+	must(t, Define(t.Context(), h, spec))
+	info, err := h.Inspect(t.Context(), "g1")
+	must(t, err)
+	if _, created := definition.IsRecorded(h, info.UUID); !created || !info.IsOff() {
+		t.Errorf("got it %s and created = %t, want it off with a definition that hamgr may remove", info.State, created)
+	}
 }

@@ -34,3 +34,19 @@ func TestStandInIsNoGuest(t *testing.T) {
 		check.Must(t, h.Destroy(t.Context(), name))
 	}
 }
+
+func TestGuestsReportTheirAutostart(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	for _, want := range []bool{true, false} {
+		check.Must(t, h.WithDomain(t.Context(), "test", "change", func(d *libvirt.Domain) error { return d.SetAutostart(want) }))
+		guests, err := h.Guests(t.Context())
+		check.Must(t, err)
+		if !slices.ContainsFunc(guests, func(g apiv1.HostGuest) bool {
+			return g.Domain == "test" && g.Autostart != nil && *g.Autostart == want
+		}) {
+			t.Errorf("got %+v, want the autostart %t", guests, want)
+		}
+	}
+}
