@@ -97,3 +97,16 @@ func TestWaitOnADrainedHostHasItsOwnAlarm(t *testing.T) {
 		}
 	}
 }
+
+func TestSingleCopyIsAMajorAlarmAfterADelay(t *testing.T) {
+	s := web1After(t)
+	p := s.Protections["web1"]
+	p.Phase, p.Backup, p.Disks, p.Since = core.Off, "", true, time.Unix(0, 0)
+	s.Protections["web1"] = p
+	facts, _ := (&leader{alive: func(string) bool { return true }}).observe(s)
+	facts.Now = time.Unix(1000, 0)
+	n, raised := notices(s, facts)[SingleCopy+"/web1"]
+	if !raised || severities[n.Type] != "MAJOR" || delay(n, s) != awayAfter {
+		t.Errorf("got %+v, want a major alarm after %v", n, awayAfter)
+	}
+}

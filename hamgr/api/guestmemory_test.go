@@ -74,3 +74,13 @@ func TestLastKnownGuests(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestGuestThatRunsElsewhereIsForgottenDespiteAnOldDefinition(t *testing.T) {
+	st := core.State{Nodes: map[string]core.Node{"h1": {}, "h2": {}}}
+	runs, defined := apiv1.HostGuest{Domain: "a", UUID: "a", Running: true}, apiv1.HostGuest{Domain: "a", UUID: "a"}
+	var m guestMemory
+	m.update(st, map[string][]apiv1.HostGuest{"h1": {runs}})
+	if got := m.update(st, map[string][]apiv1.HostGuest{"h2": {runs, defined}}); len(got) > 0 {
+		t.Errorf("got %+v, want nothing", got)
+	}
+}

@@ -139,3 +139,47 @@ func TestAutostartIsUnknownUntilItIsRestored(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoredOptionsYieldToEachGivenValue(t *testing.T) {
+	w := restoredWorld(t, apiv1.ProtectRequest{})
+	for name, c := range map[string]struct{ given, saved, want apiv1.ProtectRequest }{
+		"an epoch":          {apiv1.ProtectRequest{EpochMS: 70}, apiv1.ProtectRequest{EpochMS: 40}, apiv1.ProtectRequest{EpochMS: 70}},
+		"an overlay":        {apiv1.ProtectRequest{Overlay: true}, apiv1.ProtectRequest{CopyShared: true}, apiv1.ProtectRequest{Overlay: true}},
+		"no saved defaults": {apiv1.ProtectRequest{Mode: core.Buffer, Explicit: []string{}}, apiv1.ProtectRequest{}, apiv1.ProtectRequest{Mode: core.Buffer, Explicit: []string{}}},
+		"values that are not the defaults": {
+			apiv1.ProtectRequest{Mode: core.ModeRestart, OnLoss: core.OnLossRestart, Explicit: []string{}},
+			apiv1.ProtectRequest{Mode: core.Checkpoint, OnLoss: core.OnLossStop},
+			apiv1.ProtectRequest{Mode: core.ModeRestart, OnLoss: core.OnLossRestart, Explicit: []string{}},
+		},
+	} {
+		c.given.Domain, c.want.Domain = "web1", "web1"
+		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c.given, info: apiv1.DomainInfo{Restored: &c.saved}}
+		if err := a.useRestoredOptions(); err != nil || !reflect.DeepEqual(a.q, c.want) {
+			t.Errorf("%s: got %+v and %v, want %+v", name, a.q, err, c.want)
+		}
+	}
+}
+
+func TestInvalidOptionInABackupIsRefused(t *testing.T) {
+	w := restoredWorld(t, apiv1.ProtectRequest{Mode: "unheard-of"})
+	if _, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false); err == nil || !strings.Contains(err.Error(), "unheard-of") {
+		t.Errorf("got %v, want a refusal of the mode", err)
+	}
+}
+
+func TestAnswerSaysWhetherOptionsWereRestored(t *testing.T) {
+	w := restoredWorld(t, apiv1.ProtectRequest{})
+	w.nodes["h1"].agent.domains["web2"] = running("web2")
+	for _, q := range []apiv1.ProtectRequest{{Domain: "web1", Explicit: apiv1.OptionKeys(apiv1.AllOptions())}, {Domain: "web2"}} {
+		if p, err := w.client("h1").Protect(t.Context(), q, false); err != nil || p.Restored {
+			t.Errorf("%s: got restored = %t and %v, want neither", q.Domain, p.Restored, err)
+		}
+	}
+}
+
+func TestBackupWithoutAPinAsksAboutNoHost(t *testing.T) {
+	a := &admission{Server: &Server{View: func() core.View {
+		return core.View{Dead: func(string) (bool, string) { return true, "unknown" }}
+	}}}
+	check.Must(t, a.checkRestoredPin(""))
+}

@@ -142,3 +142,19 @@ func TestManagersWithoutAQuorumAdviseNothingThatNeedsALeader(t *testing.T) {
 		t.Errorf("got %q, want the lack of a quorum", got)
 	}
 }
+
+func TestNodesHaveTheConditionOfTheirParts(t *testing.T) {
+	w := newWorld(t, "h1", "h1", "h2")
+	w.must(t, core.Part{Kind: core.StoragePart, Name: "/ssd", Health: core.HealthFailed}.Report("h2"))
+	nodes, err := w.client("h1").Nodes(t.Context())
+	if err != nil || nodes[1].Verdict.Condition != apiv1.HostFaulty {
+		t.Errorf("got %+v and %v, want h2 faulty", nodes, err)
+	}
+}
+
+func TestNoManagersAreNoLostQuorum(t *testing.T) {
+	w := newWorld(t, "h1", "h1")
+	if got := w.nodes["h1"].server.managersOf(core.State{}).Warning; got != "" {
+		t.Errorf("got %q, want no warning", got)
+	}
+}

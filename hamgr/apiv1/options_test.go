@@ -86,3 +86,12 @@ func TestConflictsWithFixedOptions(t *testing.T) {
 		}
 	}
 }
+
+func TestOptionKeys(t *testing.T) {
+	if keys := OptionKeys(nil); keys == nil || len(keys) > 0 {
+		t.Errorf("got %#v, want an empty list that is not nil", keys)
+	}
+	if keys := OptionKeys(AllOptions()); len(keys) != len(options) || keys[1] != options[1].Key {
+		t.Errorf("got %q, want the key of each option", keys)
+	}
+}

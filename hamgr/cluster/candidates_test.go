@@ -78,3 +78,21 @@ func TestDrainSoonNoticesThatAHostTakesAGuestThatIsOff(t *testing.T) {
 		}
 	}
 }
+
+func TestLengthsOfRefusals(t *testing.T) {
+	for of, want := range map[candidate][2]time.Duration{
+		{}:                        {unfitFor, maxUnfitFor},
+		{off: true}:               {offUnfitFor, maxOffUnfitFor},
+		{off: true, leaves: true}: {offUnfitFor, maxUnfitFor},
+	} {
+		c, now := NewCandidates(newHosts()), time.Now()
+		c.note(of, errors.New("it is full"), now)
+		first := c.answers[of].lasted
+		for range 20 {
+			c.note(of, errors.New("it is full"), now)
+		}
+		if got := [2]time.Duration{first, c.answers[of].lasted}; got != want {
+			t.Errorf("%+v: got %v as the first and the longest, want %v", of, got, want)
+		}
+	}
+}

@@ -89,10 +89,6 @@ func TestWhenAGuestThatIsOffGetsACopy(t *testing.T) {
 	edit := func(change func(*Protection)) func(*offCluster) {
 		return func(c *offCluster) { c.withdraw(); c.change("g1", change) }
 	}
-	failStorage := func(c *offCluster, host string) {
-		part := Part{Kind: StoragePart, Name: "sda", Pools: []string{""}, Guests: []string{"g1"}, Health: HealthFailed}
-		c.Parts = map[string][]PartRecord{host: {{Part: part}}}
-	}
 	for name, test := range map[string]struct {
 		change   func(*offCluster)
 		hosts    string
@@ -106,12 +102,12 @@ func TestWhenAGuestThatIsOffGetsACopy(t *testing.T) {
 		"a drain":               {func(c *offCluster) { c.drain(Node{Name: "h2"}) }, "h1 h3", 1, ""},
 		"a drain that keeps it": {func(c *offCluster) { c.drain(Node{Name: "h2", KeepStopped: true}) }, "h1 h2", 0, ""},
 		"a shutdown":            {func(c *offCluster) { c.drain(Node{Name: "h2", Leaving: true}) }, "h1 h2", 0, ""},
-		"failed storage there":  {func(c *offCluster) { failStorage(c, "h2") }, "h1 h3", 1, ""},
+		"failed storage there":  {func(c *offCluster) { c.failStorage("h2") }, "h1 h3", 1, ""},
 		"a changed image":       {(*offCluster).withdraw, "h1 h2", 1, ""},
 		"and a short outage":    {func(c *offCluster) { c.withdraw(); c.down("h2", 0) }, "h1 ", 0, "waits for h2"},
 		"and a long outage":     {func(c *offCluster) { c.withdraw(); c.down("h2", OffPatience) }, "h1 h3", 1, ""},
 		"and a dead primary":    {func(c *offCluster) { c.withdraw(); c.down("h1", 0) }, "h1 ", 0, "unreachable"},
-		"and failed storage":    {func(c *offCluster) { c.withdraw(); failStorage(c, "h1") }, "h1 ", 0, ""},
+		"and failed storage":    {func(c *offCluster) { c.withdraw(); c.failStorage("h1") }, "h1 ", 0, ""},
 		"no disks":              {edit(func(p *Protection) { p.Disks = false }), "h1 ", 0, ""},
 		"a function":            {edit(func(p *Protection) { p.Function = true }), "h1 ", 0, ""},
 		"outdated images":       {edit(func(p *Protection) { p.OlderDisks = "old" }), "h1 ", 0, ""},

@@ -2,6 +2,7 @@ package problem
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,6 +43,26 @@ func TestRefusalStaysVisibleDuringTheNextAttempt(t *testing.T) {
 		p.Refused = map[string]string{"h2": "expired"}
 		if got := fmt.Sprint(OfGuest(p, GuestFacts{Copied: c.copied}, time.Now())); strings.Contains(got, "expired") != c.want {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestAdviceForAHostThatIsDown(t *testing.T) {
+	for name, c := range map[string]struct {
+		node              core.Node
+		gone              bool
+		problem, replaces bool
+	}{
+		"down":                 {problem: true},
+		"gone":                 {gone: true, problem: true, replaces: true},
+		"drained":              {node: core.Node{Drained: true}},
+		"drained by a monitor": {node: core.Node{Drained: true, Reported: true}, problem: true},
+	} {
+		s := core.State{Nodes: map[string]core.Node{"h1": c.node}}
+		list := ofNode(s, "h1", Facts{Down: map[string]string{"h1": "unreachable"}, Gone: map[string]bool{"h1": c.gone}})
+		i := slices.IndexFunc(list, func(p Problem) bool { return p.Kind == HostDown })
+		if (i >= 0) != c.problem || c.problem && strings.Contains(list[i].Advice, "Replace a host") != c.replaces {
+			t.Errorf("%s: got %+v, want a problem = %t, and the recipe = %t", name, list, c.problem, c.replaces)
 		}
 	}
 }

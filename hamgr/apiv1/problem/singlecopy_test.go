@@ -61,3 +61,12 @@ func TestSingleCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestSingleCopyNamesNoCopyThatIsNotUnderWay(t *testing.T) {
+	var p core.Protection
+	p.Domain, p.Primary, p.Phase, p.Disks = "web1", "h1", core.Off, true
+	list := withSingleCopy([]Problem{{Kind: StartFailed}}, core.State{}, p, Facts{Now: time.Now()})
+	if len(list) != 2 || list[0].Kind != StartFailed || list[1].Cause != "no other host has its disks" {
+		t.Errorf("got %+v, want the other problem, and only the missing replica as the cause", list)
+	}
+}
