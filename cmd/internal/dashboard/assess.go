@@ -12,7 +12,8 @@ func withVerdicts(pattern string, response []byte) []byte {
 	switch pattern {
 	case "GET /v1/status":
 		var current struct{ Summary *struct{} }
-		if json.Unmarshal(response, &current) == nil && current.Summary == nil {
+		_ = json.Unmarshal(response, &current) // If this fails, so does rewritten.
+		if current.Summary == nil {
 			return rewritten(response, (*apiv1.Status).Assess)
 		}
 	case "GET /v1/guests":

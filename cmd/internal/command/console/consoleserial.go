@@ -45,10 +45,10 @@ func (a *app) attachSerial(ctx context.Context, remote remoteConsole, in io.Read
 	}
 	for {
 		notify("connected to " + remote.guest + " on " + session.Node + "; press Ctrl-] to leave")
-		if err = remote.relay(ctx, session.ID, keys, a.Stdout()); err == nil || ctx.Err() != nil {
+		if err = remote.relay(ctx, session.ID, keys, a.Stdout()); ctx.Err() != nil {
 			return nil
 		}
-		if !errors.As(err, new(*apiv1.Error)) { // The problem is on this machine.
+		if !errors.As(err, new(*apiv1.Error)) { // The input has ended, or the problem is on this machine.
 			return err
 		}
 
