@@ -15,6 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
@@ -137,5 +138,65 @@ func TestReleaseWaitsForTheDaemonsRecord(t *testing.T) {
 	_ = r.unprotect(ctx, commandtest.ThreeHosts(core.Off, "h3", "")) // A slow machine may not get as far as the wait.
 	if ctx.Err() == nil {
 		t.Error("the release has ended while the record still lists the guest")
+	}
+}
+
+func TestRemovalKeepsTheVoteIfTheHostIsNotDrained(t *testing.T) {
+	n, r, out := newNode(t), newReleaser(t, ""), new(strings.Builder)
+	r.app.ErrOut, r.app.URL = out, n.URL
+	s := commandtest.ThreeHosts(core.Protected, "h1", "h2")
+	s.Nodes[0].Manager, s.Nodes[2].Manager = true, true
+	n.Answers["POST /v1/nodes/h3/drain"] = []any{apiv1.Failure(apiv1.CodeConflict, "", "busy"), struct{}{}}
+	n.Answers["DELETE /v1/managers/h3"] = []any{struct{}{}}
+	r.leave(t.Context(), s)
+	if n.Count("POST") != 2 || n.Count("DELETE") != 1 || !strings.HasPrefix(out.String(), "h3 no longer votes") {
+		t.Errorf("got %q and the requests %q, want the removal only after the second drain", out, n.Asked)
+	}
+}
+
+func TestReleaseWithALeader(t *testing.T) {
+	for _, leave := range []bool{false, true} {
+		n, r, out := newNode(t), newReleaser(t, ""), new(strings.Builder)
+		r.uninstalls, r.app.Out, r.app.ErrOut, r.app.URL = leave, out, out, n.URL
+		s := commandtest.ThreeHosts(core.Protected, "h3", "h2")
+		s.Nodes[0].Manager, s.Nodes[0].State, s.Nodes[2].Manager = true, "silent", true
+		stopped := s.Protections[0]
+		stopped.Domain, stopped.Phase, stopped.Primary, stopped.Backup = "db1", core.Off, "h1", ""
+		stopped.Disks, stopped.Spare = true, core.Spare{Node: "h3", Complete: true}
+		s.Protections = append(s.Protections, stopped)
+		n.Answers["GET /v1/status"] = []any{s}
+		for _, route := range []string{"DELETE /v1/protections/web1", "POST /v1/nodes/h3/drain", "DELETE /v1/managers/h3"} {
+			n.Answers[route] = []any{struct{}{}}
+		}
+
+		err := r.run(t.Context(), leave)
+		says := func(text string) bool { return strings.Contains(out.String(), text) }
+		if err != nil || !says("web1 no longer needs hamgr") || says("this host holds") != leave || says("no longer votes") != leave {
+			t.Errorf("leave=%v: got %v and %q", leave, err, out)
+		}
+	}
+}
+
+func TestFlagsOfTheRemovalScript(t *testing.T) {
+	t.Setenv("PATH", t.TempDir()) // There is no systemctl.
+	t.Setenv("HAMGR_URL", "")
+	dir := t.TempDir()
+	defer func(was string) { command.ConfigPath = was }(command.ConfigPath)
+	command.ConfigPath = filepath.Join(dir, "hamgr.yaml")
+	settings := fmt.Appendf(nil, "libvirt_uri: test:///default\nsocket: %s/none\ndata_dir: %[1]s\n", dir)
+	check.Must(t, os.WriteFile(command.ConfigPath, settings, 0o600))
+	if cfg, err := config.Load(command.ConfigPath, ""); cfg.Socket != dir+"/none" || cfg.LibvirtURI != "test:///default" {
+		t.Fatalf("got %+v (%v), want the test's own socket and libvirt", cfg, err)
+	}
+
+	for flag, want := range map[string]string{"--yes": "no guest was released\n", "--leave": "", "--removed": ""} {
+		var out strings.Builder
+		code := run(t.Context(), []string{"release", "--all", "--config", command.ConfigPath, flag}, &out, &out)
+		if code != 0 || out.String() != want {
+			t.Errorf("%s: got exit code %d and %q, want %q", flag, code, &out, want)
+		}
+	}
+	if c := (&app{&command.App{}}).release(); !c.Flag("leave").Hidden || !c.Flag("removed").Hidden {
+		t.Error("the help shows a flag that is meant for the script")
 	}
 }

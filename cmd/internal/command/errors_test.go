@@ -100,3 +100,32 @@ func TestRunGroupsTheCommands(t *testing.T) {
 		return nil
 	})
 }
+
+func TestErrorsAsText(t *testing.T) {
+	const usage = "\n  run 'hamgr-client work --help' for usage\n"
+	for line, want := range map[string]string{
+		"work":                "hamgr-client: it broke\n",
+		"work --label -ojson": "hamgr-client: it broke\n", // That is a value, and not a flag.
+		"work advised":        "hamgr-client: bad name\n  choose another\n",
+		"work plain":          "hamgr-client: bad name" + usage,
+		"work --size x":       `hamgr-client: invalid --size "x": not a size` + usage,
+	} {
+		var out, errOut strings.Builder
+		a := &App{ClientOnly: true, Out: &out, ErrOut: &errOut}
+		work := &cobra.Command{
+			Use: "work", RunE: func(*cobra.Command, []string) error { return errors.New("it broke") },
+			Args: func(_ *cobra.Command, args []string) error {
+				return map[string]error{
+					"advised": apiv1.Failure(apiv1.CodeBadRequest, "choose another", "bad name"),
+					"plain":   errors.New("bad name"),
+				}[strings.Join(args, "")]
+			},
+		}
+		work.Flags().String("label", "", "")
+		work.Flags().Func("size", "", func(string) error { return errors.New("not a size") })
+		a.Run(t.Context(), a.Root(func(*App) []*cobra.Command { return []*cobra.Command{work} }), strings.Fields(line))
+		if out.Len() > 0 || errOut.String() != want {
+			t.Errorf("%s: got %q and %q, want only %q", line, &out, &errOut, want)
+		}
+	}
+}

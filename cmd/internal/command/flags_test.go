@@ -1,6 +1,7 @@
 package command
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -22,5 +23,14 @@ Flags:
 `
 	if got := flagGroups(c, 80); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
+
+func TestHelpOmitsEmptyDefaults(t *testing.T) {
+	c := &cobra.Command{}
+	c.Flags().Duration("for", 0, "how long")
+	c.Flags().StringSlice("after", nil, "the guests")
+	if got := flagGroups(c, 80); strings.Contains(got, "default") {
+		t.Errorf("got\n%swant no defaults", got)
 	}
 }

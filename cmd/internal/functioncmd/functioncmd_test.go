@@ -2,6 +2,8 @@ package functioncmd
 
 import (
 	"errors"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -31,5 +33,19 @@ func TestRunReportsErrors(t *testing.T) {
 		if code != want.code || out.String() != want.out || errOut.String() != want.errOut {
 			t.Errorf("%s: got %d, %q and %q, want %+v", line, code, &out, &errOut, want)
 		}
+	}
+}
+
+func TestMainExitsWithOneAfterAnError(t *testing.T) {
+	const child = "FUNCTIONCMD_TEST_CHILD"
+	if os.Getenv(child) != "" {
+		os.Args = os.Args[:1]
+		Main(&cobra.Command{Use: "fn", RunE: func(*cobra.Command, []string) error { return errors.New("it broke") }})
+		return
+	}
+	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+	c.Env = append(os.Environ(), child+"=1")
+	if out, err := c.CombinedOutput(); c.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "fn: it broke\n") {
+		t.Errorf("got %v and %q, want exit code 1 and the error", err, out)
 	}
 }

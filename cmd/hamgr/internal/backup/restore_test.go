@@ -3,6 +3,9 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -12,6 +15,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -83,7 +87,8 @@ func TestRestoreBesideTheGuest(t *testing.T) {
 	if strings.Contains(xml, snapshotUUID) || !strings.Contains(xml, "/images/trial-") || h.autostart("trial") {
 		t.Errorf("got %s, want a copy with its own UUID and image, and without autostart", xml)
 	}
-	if entries, _ := os.ReadDir(h.diskDir); len(entries) > 0 || h.accepted > 0 || strings.Contains(out, "could not be asked") {
+	if entries, _ := os.ReadDir(h.diskDir); len(entries) > 0 || h.accepted > 0 || strings.Contains(out, "could not be asked") ||
+		strings.Contains(out, "would share") {
 		t.Errorf("got the records %v, %d accepted disks and %q, want nothing about web1", entries, h.accepted, out)
 	}
 
@@ -156,4 +161,108 @@ func TestSeveralGuests(t *testing.T) {
 	check.Must(t, os.Remove(filepath.Join(h.dir, "db1-20200102T120000Z/backup.json")))
 	h.want(1, "backup verify --all DIR -o json", `"domain": "db1"`, "1 of 3 backups failed", "hamgr backup db1 DIRECTORY")
 	h.want(0, "backup list web1 db1 DIR", "unreadable")
+}
+
+func TestRestoreWarnsIfTheClusterStateIsUnknown(t *testing.T) {
+	h := newRestoreHost(t)
+	h.status.Protections, h.status.Index = nil, 0
+	h.want(0, restoreWeb1, "could not be asked about the guest")
+}
+
+func TestFailedRestoreSavesNoOptions(t *testing.T) {
+	h := newRestoreHost(t)
+	h.status.Protections = nil
+	check.Must(t, os.WriteFile(filepath.Join(h.dir, "images"), nil, 0o600))
+	h.want(1, restoreWeb1, "web1 was not restored")
+	if got := h.options(snapshotUUID); got != nil || h.accepted > 0 {
+		t.Errorf("got the options %+v and %d accepted disks, want none", got, h.accepted)
+	}
+}
+
+func TestNameOfACopyIsNotFreeIfLibvirtCannotTell(t *testing.T) {
+	h := newRestoreHost(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	a := &app{&command.App{URL: h.url}}
+	j := &backupJob{app: a, guest: "web1", copyName: "trial", host: h.libvirt}
+	if _, err := j.asCopy(ctx, definition.FromBackup{}, &restoreResult{}); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the error of the lookup", err)
+	}
+}
+
+func TestArgumentsForSeveralGuests(t *testing.T) {
+	for _, c := range []struct {
+		all  bool
+		args []string
+		want string
+	}{
+		{true, []string{"dir"}, "<nil>"},
+		{true, nil, "with --all"},
+		{true, []string{""}, "with --all"},
+		{true, []string{"a", "dir"}, "with --all"},
+		{false, []string{"a", "b", "dir"}, "<nil>"},
+		{false, []string{"dir"}, "expected"},
+		{false, []string{"a", "", "dir"}, "expected"},
+	} {
+		if got := fmt.Sprint((&backupJob{all: c.all}).checkGuestsAndDirectory(c.args)); !strings.HasPrefix(got, c.want) {
+			t.Errorf("--all=%v %q: got %s, want %s", c.all, c.args, got, c.want)
+		}
+	}
+}
+
+func TestHelpDescribesAllForItsCommand(t *testing.T) {
+	for _, c := range (&app{&command.App{}}).backup().Commands() {
+		f, want := c.Flags().Lookup("all"), c.Name() == "list" || c.Name() == "verify"
+		if (f.Usage == "include the backups of all guests") != want || f.Hidden == want {
+			t.Errorf("%s: got %q, hidden: %v", c.Name(), f.Usage, f.Hidden)
+		}
+	}
+}
+
+func TestListWarnsOfANewerBackupElsewhere(t *testing.T) {
+	h := newBackupHost(t)
+	h.want(0, "backup web1 DIR")
+	h.want(0, "backup db1 DIR")
+	h.status.Protections[0].Backups.Newest = core.BackupPlace{Node: "h3", Path: "/elsewhere/web1-20990101T000000Z"}
+	h.want(0, "backup list db1 web1 DIR", "has only older backups of web1")
+}
+
+func TestUnreadableBackupWithAnotherName(t *testing.T) {
+	h := newBackupHost(t)
+	check.Must(t, os.MkdirAll(filepath.Join(h.dir, "renamed"), 0o700))
+	check.Must(t, os.WriteFile(filepath.Join(h.dir, "renamed/backup.json"), []byte("{"), 0o600))
+	for guests, want := range map[string]string{"web1": "web1", "web1 db1": "GUEST", "--all": "GUEST"} {
+		h.want(1, "backup verify "+guests+" DIR", "hamgr backup "+want+" DIRECTORY")
+	}
+}
+
+func TestRollbackLeavesTheOptionsToTheCluster(t *testing.T) {
+	h := newRestoreHost(t)
+	p := &h.status.Protections[0]
+	p.UUID, p.Phase = snapshotUUID, core.Off
+	h.devices = "<future/>" // This skips the trial start, which the test driver cannot do.
+	h.want(0, "backup web1 DIR")
+	h.mux.HandleFunc("POST /v1/protections/web1/stop", func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(p)
+	})
+
+	t.Setenv("HAMGR_URL", "") // A rollback needs the local socket.
+	socket := filepath.Join(h.diskDir, "s")
+	listener, err := net.Listen("unix", socket)
+	check.Must(t, err)
+	server := &http.Server{Handler: h.mux}
+	go server.Serve(listener)
+	defer server.Close()
+	defer func(was string) { command.ConfigPath = was }(command.ConfigPath)
+	command.ConfigPath = filepath.Join(t.TempDir(), "hamgr.yaml")
+	check.Must(t, os.WriteFile(command.ConfigPath, []byte("socket: "+socket), 0o600))
+	if cfg, err := config.Load(command.ConfigPath, ""); cfg.Socket != socket {
+		t.Fatalf("got the socket %s (%v), want the test's own", cfg.Socket, err)
+	}
+
+	var out strings.Builder
+	run(t.Context(), []string{"rollback", "web1", h.dir, "--disks", h.dir + "/images", "--yes"}, &out, &out)
+	if got := h.options(snapshotUUID); got != nil || !strings.Contains(out.String(), "web1 is restored, but not protected yet") {
+		t.Errorf("got the options %+v and %q, want a restore without options, and a failed start", got, &out)
+	}
 }

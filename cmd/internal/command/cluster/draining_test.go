@@ -26,3 +26,9 @@ func TestManagerListAdvisesNothingThatNeedsALeaderWithoutOne(t *testing.T) {
 		}
 	}
 }
+
+func TestHostInServiceIsNotDraining(t *testing.T) {
+	if got := roleCell(apiv1.NodeStatus{Verdict: apiv1.HostVerdict{Left: []string{"web1"}}}); got != "agent" {
+		t.Errorf("got %q, want only the role", got)
+	}
+}

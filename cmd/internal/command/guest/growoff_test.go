@@ -63,3 +63,35 @@ func TestUnprotectFirstMergesTheOverlaysOfAStoppedGuest(t *testing.T) {
 		}
 	}
 }
+
+func TestGrowthOfAStoppedGuestReportsOnlyWhatHappens(t *testing.T) {
+	const route = "POST /v1/protections/web1/grow"
+	off := func(generation uint64, complete bool, transfer string) apiv1.Status {
+		return commandtest.Protection(core.Off, generation, func(p *apiv1.ProtectionStatus) {
+			p.Backup, p.Spare, p.Transfer.Host = "", core.Spare{Node: "h2", Complete: complete}, transfer
+		})
+	}
+	n, growth := newNode(t), apiv1.Growth{Domain: "web1", Disk: "vda", NewBytes: 1 << 30}
+	n.Answers[route] = []any{growth}
+	n.Answers["GET /v1/status"] = []any{off(1, true, ""), off(2, false, ""), off(2, false, "h2"), off(2, true, "")}
+	if code, _, errOut := n.Hamgr(t, "grow", "web1", "vda", "1G"); code != 0 || errOut != "web1: copying its disks to h2\n" {
+		t.Errorf("got exit code %d and %q, want one line about the copy", code, errOut)
+	}
+
+	n.Answers[route] = []any{growth, apiv1.Failure(apiv1.CodeFailed, "", "no space")}
+	if code, _, errOut := n.Hamgr(t, "grow", "web1", "vda", "1G", "--timeout", "50ms"); code != 1 || errOut != "hamgr: no space\n" {
+		t.Errorf("got exit code %d and %q, want the error without a wait for the replica", code, errOut)
+	}
+}
+
+func TestUnprotectMergesOnlyAfterAConflict(t *testing.T) {
+	own := apiv1.DiskFile{Target: "vda", Newest: "/disks/1/vda.own.qcow2", Own: true}
+	for code, answer := range []any{core.Protection{}, apiv1.Failure(apiv1.CodeFailed, "", "no space")} {
+		n := newNode(t)
+		n.Answers["DELETE /v1/protections/web1"] = []any{answer}
+		n.Answers["GET /v1/guests/web1/disks"] = []any{apiv1.GuestDisks{Disks: []apiv1.DiskFile{own}}}
+		if n.Want(t, code, "", "", "unprotect", "web1"); n.Count("POST") > 0 {
+			t.Errorf("got the requests %q after %v, want no merge", n.Asked, answer)
+		}
+	}
+}

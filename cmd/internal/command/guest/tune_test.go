@@ -190,3 +190,22 @@ func TestTuneNeedsOneCall(t *testing.T) {
 	}
 	n.Want(t, 0, "Updated the definition of web1:\n", "", "tune", "web1", "--cpu")
 }
+
+func TestTuneOffersNoCPUThatItHasSet(t *testing.T) {
+	if got := tuneCommand(apiv1.Tuning{Domain: "web1", SharedCPU: "EPYC", Done: true}, true); got != "hamgr tune web1 --legacy-virtio --yes" {
+		t.Errorf("got %q, want no --cpu", got)
+	}
+}
+
+func TestTunePromisesShorterPausesWithoutAnEstimate(t *testing.T) {
+	n := newNode(t)
+	n.Answers["POST /v1/guests/web1/tuning"] = []any{apiv1.Tuning{Domain: "web1", Done: true, Changes: []apiv1.Change{{What: "no balloon"}}}}
+	n.Want(t, 0, "These changes make its pauses shorter:\n", "", "tune", "web1", "--yes")
+}
+
+func TestTuningHintOffersASharedCPU(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, nil)}
+	n.Answers["GET /v1/guests/web1/tuning"] = []any{apiv1.Tuning{Domain: "web1", SharedCPU: "EPYC"}}
+	n.Want(t, 0, "To use EPYC, which all hosts support, run: hamgr tune web1 --cpu\n", "", "status", "web1")
+}

@@ -1,11 +1,20 @@
 package move
 
 import (
+	"context"
+	"encoding/json"
+	"io"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/creack/pty"
+	"github.com/spf13/cobra"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
@@ -35,6 +44,7 @@ func TestMoveOfAStoppedGuest(t *testing.T) {
 		"it is quick":    {answer: offArrived.Protections[0].Protection, out: "web1 is on h2 now", errOut: "without being started"},
 		"it fails":       {then: []any{failing, offAtFirst}, code: 1, errOut: "stays on h1: " + failing.Protections[0].Transfer.Failure()},
 		"it is taken":    {then: []any{offAtFirst}, code: 1, errOut: "stays on h1: the move was cancelled"},
+		"it is recalled": {then: []any{offMoving, offAtFirst}, code: 1, errOut: "stays on h1: the move was cancelled"},
 		"it is started":  {then: []any{commandtest.ThreeHosts(core.Solo, "h1", "")}, code: 1, errOut: "it was started"},
 		"an older node":  {answer: apiv1.Failure(apiv1.CodeNotFound, "", "no route"), code: 4, errOut: "upgrade all hosts"},
 		"it is rejected": {answer: apiv1.Failure(apiv1.CodeRefused, "", "h2 is drained"), code: 1, errOut: "h2 is drained"},
@@ -88,4 +98,83 @@ func TestDrainOfStoppedGuests(t *testing.T) {
 	safe := stoppedOn("h2", core.Transfer{}, core.Spare{Node: "h3", Complete: true})
 	n.Answers["GET /v1/status"] = []any{offAtFirst, safe}
 	n.Want(t, 0, "no protected guests or replicas remain", "web1 will move to h2", "drain", "h1")
+}
+
+func TestDefaultTimeoutOfAStoppedGuestsMoveIncludesItsCopy(t *testing.T) {
+	n := commandtest.New(t, func(ctx context.Context, args []string, out, errOut io.Writer) int {
+		a := &command.App{Out: out, ErrOut: errOut}
+		root := a.Root(Commands)
+		move, _, err := root.Find([]string{"move"})
+		check.Must(t, err)
+		check.Must(t, move.Flag("timeout").Value.Set("1ns")) // This changes the default.
+		return a.Run(ctx, root, args)
+	})
+	stalled := stoppedOn("h1", core.Transfer{Host: "h2", Move: true, Problem: "no space"}, core.Spare{})
+	n.Answers["POST /v1/plan"] = []any{offPlan}
+	n.Answers["POST /v1/protections/web1/move"] = []any{stalled.Protections[0].Protection}
+	n.Answers["GET /v1/status"] = slices.Concat([]any{offAtFirst}, slices.Repeat([]any{stalled}, 20), []any{offArrived})
+	n.Want(t, 0, "web1 is on h2 now", "no space", "move", "web1", "h2")
+}
+
+func TestMoveToTheCurrentHostWithdrawsAnyPendingMove(t *testing.T) {
+	const cancel = "DELETE /v1/protections/web1/failover"
+	for name, change := range map[string]func(*apiv1.ProtectionStatus){
+		"seeding":        func(p *apiv1.ProtectionStatus) { p.Destination = "h3" },
+		"moving":         func(p *apiv1.ProtectionStatus) { p.Moving = true },
+		"needs a reboot": func(p *apiv1.ProtectionStatus) { p.NeedsReboot = "VMDK" },
+	} {
+		n := newNode(t)
+		n.Answers["GET /v1/status"] = []any{commandtest.LargeGuest(change)}
+		if n.Hamgr(t, "move", "web1", "h1"); n.Count(cancel) != 1 {
+			t.Errorf("%s: got the requests %q, want a cancellation", name, n.Asked)
+		}
+	}
+}
+
+func TestDrainUntilRestartLeavesStoppedGuests(t *testing.T) {
+	n := newNode(t)
+	n.Answers["POST /v1/nodes/h1/drain"] = []any{struct{}{}}
+	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}
+	n.Answers["GET /v1/status"] = []any{offAtFirst}
+	n.Want(t, 0, "still holds web1 (off). Before you erase this host, drain it without", "", "drain", "h1", "--until-restart")
+	if n.Count("POST /v1/plan") > 0 {
+		t.Errorf("got the requests %q, want no plan", n.Asked)
+	}
+}
+
+func TestDrainListsEachGuestOnce(t *testing.T) {
+	s := stoppedOn("h1", core.Transfer{}, core.Spare{})
+	running, unplanned := s.Protections[0], s.Protections[0]
+	running.Domain, running.Phase, running.Backup, unplanned.Domain = "db", core.Protected, "h2", "old"
+	s.Protections = append(s.Protections, running, unplanned)
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{s}
+	n.Answers["POST /v1/plan"] = []any{append([]core.GuestPlan{{Domain: "db", From: "h1", To: "h2", Backup: "h3"}}, offPlan...)}
+
+	_, out, _ := n.Hamgr(t, "drain", "h1", "--dry-run", "-o", "json")
+	var r drainResult
+	check.Must(t, json.Unmarshal([]byte(out), &r))
+	if !slices.Equal(r.Guests, []string{"db", "web1"}) || len(r.Replicas) > 0 || !slices.Equal(r.Stopped, []string{"old (off)"}) {
+		t.Errorf("got %s, want db and web1 to move, and old to stay", out)
+	}
+}
+
+func TestStartAsksOnlyBeforeABootOnTheBackupHost(t *testing.T) {
+	person, tty, err := pty.Open()
+	check.Must(t, err)
+	defer person.Close()
+	defer tty.Close()
+	cmd := &cobra.Command{}
+	cmd.SetContext(t.Context())
+	cmd.SetIn(tty)
+	cmd.SetErr(tty)
+	for _, warning := range []string{"", "web1 will boot on h2"} {
+		_, err = io.WriteString(person, "n\n")
+		check.Must(t, err)
+		var p apiv1.ProtectionStatus
+		p.Actions.Start = &apiv1.Action{Warning: warning}
+		if err := confirmBootOnBackup(cmd, p); (err != nil) != (warning != "") {
+			t.Errorf("got %v with the warning %q", err, warning)
+		}
+	}
 }

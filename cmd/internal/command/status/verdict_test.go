@@ -1,10 +1,12 @@
 package status
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/commandtest"
@@ -49,5 +51,80 @@ func TestDetailsInAPipeKeepTheirPhase(t *testing.T) {
 		change(&s)
 		n.Answers["GET /v1/status"] = []any{&s}
 		wantOutput(t, n, "status web1", `.*\nphase +`+want+`(, for |\n)`)
+	}
+}
+
+func TestWarningColumn(t *testing.T) {
+	for want, v := range map[string]apiv1.GuestVerdict{
+		"":            {Condition: apiv1.GuestProtected},
+		"down":        {Condition: apiv1.GuestDown},
+		"may-be-down": {Condition: apiv1.GuestMayBeDown},
+		"at-risk":     {Condition: apiv1.GuestAtRisk, Degraded: true},
+		"degraded":    {Condition: apiv1.GuestDegraded, Degraded: true},
+	} {
+		if got := wideMark(v, ""); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestPhaseHasNoRemarkWithoutABottleneck(t *testing.T) {
+	p := apiv1.ProtectionStatus{Stats: &apiv1.Stats{}}
+	p.Phase = core.Protected
+	if got := widePhase(p); got != "protected" {
+		t.Errorf("got %q, want only the phase", got)
+	}
+}
+
+func TestHostNoteNamesOnlyTheStatesThatApply(t *testing.T) {
+	for want, change := range map[string]func(*apiv1.NodeStatus){
+		"witness: h1 is up":                   func(n *apiv1.NodeStatus) { n.Witness = true },
+		"host: h1 is unreachable and drained": func(n *apiv1.NodeStatus) { n.State, n.Drained = "silent", true },
+		"host: h1 is shutting down or rebooting": func(n *apiv1.NodeStatus) {
+			n.Leaving, n.Verdict.Left = true, []string{"web1"}
+		},
+	} {
+		n := apiv1.NodeStatus{Node: core.Node{Name: "h1"}, State: "alive"}
+		change(&n)
+		if got := hostNote(n); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestTuningHintNeedsASingleCurrentStatus(t *testing.T) {
+	for name, c := range map[string]struct {
+		watch bool
+		stale *apiv1.Stale
+		want  int
+	}{"once": {want: 1}, "watching": {watch: true}, "stale": {stale: &apiv1.Stale{Reason: "no leader"}}} {
+		n, s := newNode(t), commandtest.WithProblems(commandtest.ThreeHosts(core.Protected, "h1", "h2"))
+		s.Stale = c.stale
+		n.Answers["GET /v1/status"] = []any{struct{ apiv1.Status }{s}} // The verdict stays as it is.
+		a := &app{&command.App{Out: io.Discard, ErrOut: io.Discard, URL: n.URL}}
+		cmd := a.status()
+		cmd.SetContext(t.Context())
+		err := a.showStatus(cmd, []string{"web1"}, c.watch, false)
+		if err != nil || n.Count("GET /v1/guests/web1/tuning") != c.want {
+			t.Errorf("%s: got %v and the requests %q, want %d for a hint", name, err, n.Asked, c.want)
+		}
+	}
+}
+
+func TestOnlyAPlannedFailoverIsShownAsAMove(t *testing.T) {
+	for want, trigger := range map[core.Kind]core.Trigger{core.FailOver: {}, "planned-move": {Kind: core.TriggerPlanned}} {
+		var out strings.Builder
+		if showEventRows(&out, core.Event{Kind: core.FailOver, Trigger: trigger}); !strings.Contains(out.String(), " "+string(want)+" ") {
+			t.Errorf("got %q, want the kind %s", &out, want)
+		}
+	}
+}
+
+func TestStreamOfEventsContainsNoError(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/events"] = []any{apiv1.Failure(apiv1.CodeFailed, "", "it broke")}
+	n.Want(t, 1, `"message": "it broke"`, "", "events", "-o", "json")
+	if code, out, errOut := n.Hamgr(t, "events", "--follow", "-o", "json"); code != 1 || out != "" || !strings.Contains(errOut, `"it broke"`) {
+		t.Errorf("got exit code %d, %q and %q, want the error on standard error only", code, out, errOut)
 	}
 }
