@@ -22,7 +22,7 @@ build: deps ## build out/bin/hamgr
 	$(GO) build -o $(OUT)/bin/hamgr ./cmd/hamgr
 
 VERSION ?= 0.1.$(shell git rev-list --count HEAD 2>/dev/null || echo 0)
-NFPM    := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2
+NFPM    := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1
 GOTESTSUM := gotest.tools/gotestsum@v1.13.0
 
 RELEASE := -trimpath -ldflags "-s -w -X main.release=$(VERSION)"
