@@ -229,7 +229,7 @@ func (m *memory) main() []byte {
 // session gives one in which the guest runs.
 func (g *guest) session(t *testing.T, sink Sink) *Session {
 	t.Helper()
-	s, err := Arm(g.Ctx, g.client, Options{}, sink)
+	s, err := Arm(g.Ctx, g.client, Options{lastPassMost: time.Minute}, sink) // TestLastPassIsBounded tests that limit.
 	if err == nil {
 		err = s.Ready()
 	}
