@@ -14,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestStoppedGuestAdoptsACopy(t *testing.T) {
@@ -126,7 +127,7 @@ func TestPoolIsRefreshedAfterAMoveToAFile(t *testing.T) {
 
 	var got []string
 	for !slices.Contains(got, "last") {
-		got = append(got, <-refreshed)
+		got = append(got, check.Receive(t, refreshed, "a refresh"))
 	}
 	if want := []string{"live", "off", "last"}; !slices.Equal(got, want) {
 		t.Errorf("got refreshes of %v, want %v", got, want)
