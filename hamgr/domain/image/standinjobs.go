@@ -75,20 +75,20 @@ func (s *standIn) merge(ctx context.Context, commit func(ownOverlay) error) erro
 		}
 		r := Return{Guest: s.guest.Name, UUID: s.guest.UUID}
 		r.Commit = func(_ string, beforePivot func() error, afterPivot func()) error {
-			err := commit(o)
-			if err == nil {
-				err = s.checkOff(ctx)
+			if err := commit(o); err != nil {
+				return err
 			}
-			if err == nil {
-				err = beforePivot()
+			if err := s.checkOff(ctx); err != nil {
+				return err
 			}
-			if err == nil {
-				err = s.switchToBase(ctx, o)
+			if err := beforePivot(); err != nil {
+				return err
 			}
-			if err == nil {
-				afterPivot()
+			if err := s.switchToBase(ctx, o); err != nil {
+				return err
 			}
-			return err
+			afterPivot()
+			return nil
 		}
 		err = r.merge(ctx, s.host, o, time.Time{})
 		return errors.Join(err, settleAfter(ctx, s.host, r.UUID))
