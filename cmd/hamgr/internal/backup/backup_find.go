@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -37,21 +38,37 @@ func (j *backupJob) backups() (archive.Listing, error) {
 }
 
 // warnIfOutdated warns about each guest of which the directory has backups, if the cluster knows a newer one elsewhere.
+// Without guests, it checks all of them.
 func (j *backupJob) warnIfOutdated(ctx context.Context, guests ...string) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	status, _ := j.localStatus(ctx) // These commands also work without a cluster.
-	for _, guest := range guests {
-		p, _ := status.Guest(guest)
+	lastHere := sync.OnceValue(j.lastBackups)
+	for _, p := range status.Protections {
+		if len(guests) > 0 && !slices.Contains(guests, p.Domain) {
+			continue
+		}
 		newest := p.Backups.Newest
 		if _, err := os.Stat(filepath.Join(j.dir, filepath.Base(newest.Path))); err == nil {
-			continue // Listing a shared directory for each guest would take hours.
+			continue
 		}
-		if last, err := archive.Last(j.dir, guest, false); err == nil && last.Name() < filepath.Base(newest.Path) {
+		if last := lastHere()[p.Domain]; last != "" && last < filepath.Base(newest.Path) {
 			j.warn("%s has only older backups of %s here, which no other host prunes; the newest is %s on %s",
-				j.dir, guest, newest.Path, newest.Node)
+				j.dir, p.Domain, newest.Path, newest.Node)
 		}
 	}
+}
+
+// lastBackups returns the name of each guest's newest readable backup in the directory, apart from external ones.
+func (j *backupJob) lastBackups() map[string]string {
+	l, _ := archive.List(j.dir) // The command itself reports an unreadable directory.
+	last := map[string]string{}
+	for _, b := range l.Backups {
+		if !b.External {
+			last[b.Domain] = b.Name()
+		}
+	}
+	return last
 }
 
 // singleBackup opens the directory as one backup, which must be of the given guests. single is false if it has no manifest.

@@ -224,7 +224,9 @@ func TestListWarnsOfANewerBackupElsewhere(t *testing.T) {
 	h.want(0, "backup web1 DIR")
 	h.want(0, "backup db1 DIR")
 	h.status.Protections[0].Backups.Newest = core.BackupPlace{Node: "h3", Path: "/elsewhere/web1-20990101T000000Z"}
-	h.want(0, "backup list db1 web1 DIR", "has only older backups of web1")
+	for _, command := range []string{"list db1 web1", "list --all", "verify --all"} {
+		h.want(0, "backup "+command+" DIR", "has only older backups of web1")
+	}
 }
 
 func TestUnreadableBackupWithAnotherName(t *testing.T) {
