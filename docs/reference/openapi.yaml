@@ -8016,6 +8016,12 @@ components:
           type: string
         requested:
           type: boolean
+        tried:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
       type: object
     core.Trigger:
       properties:

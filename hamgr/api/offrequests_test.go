@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -31,18 +32,18 @@ func emptyPost(t *testing.T) *http.Request {
 }
 
 func TestWhichTransferAMoveReplaces(t *testing.T) {
-	for transfer, replaced := range map[core.Transfer]bool{
+	for transfer, replaced := range map[*core.Transfer]bool{
 		{Host: "h4"}:             true,
 		{Host: "h3", Move: true}: true,
 		{Host: "h4", Move: true, Requested: true, Problem: "no space"}: false,
 	} {
 		w := worldWithStoppedGuest(t)
-		w.setGuest("web1", func(p *core.Protection) { p.Transfer = transfer })
-		want := transfer
+		w.setGuest("web1", func(p *core.Protection) { p.Transfer = *transfer })
+		want := *transfer
 		if replaced {
 			want = core.Transfer{Host: "h4", Move: true, Requested: true}
 		}
-		if p, err := w.client("h1").MoveOff(t.Context(), "web1", "h4", false); err != nil || p.Transfer != want {
+		if p, err := w.client("h1").MoveOff(t.Context(), "web1", "h4", false); err != nil || !reflect.DeepEqual(p.Transfer, want) {
 			t.Errorf("after %+v: got %+v and %v, want %+v", transfer, p.Transfer, err, want)
 		}
 	}

@@ -2,6 +2,7 @@ package core
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -110,7 +111,7 @@ var guestRules = []rule[*Protection]{
 		return !p.Seed.Ready || p.Seed.Problem == ""
 	}},
 	{"a transfer belongs to a guest that is off, and goes to another host", func(p *Protection) bool {
-		return p.Transfer == Transfer{} || p.Phase == Off && p.Transfer.Host != "" && p.Transfer.Host != p.Primary
+		return reflect.ValueOf(p.Transfer).IsZero() || p.Phase == Off && p.Transfer.Host != "" && p.Transfer.Host != p.Primary
 	}},
 	{"a requested transfer is a move", func(p *Protection) bool {
 		return p.Transfer.Move || !p.Transfer.Requested && p.Transfer.Home == ""

@@ -56,8 +56,10 @@ func removeNode(s *State, c Command) (Event, bool, error) {
 	s.forgetParts(name)
 	revoke(s, c)
 	s.Certificates = with(s.Certificates, name, "")
+	former := s.Nodes[name]
 	s.Nodes = maps.Clone(s.Nodes)
 	delete(s.Nodes, name)
+	s.keepEarlierDrains(former)
 	return Event{Node: name}, true, nil
 }
 

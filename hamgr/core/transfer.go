@@ -26,6 +26,8 @@ type Transfer struct {
 	Problem  string    `json:"problem,omitempty"` // why the last attempt has failed; empty during an attempt
 	FailedAt time.Time `json:"failed_at,omitzero"`
 	Failures int       `json:"failures,omitempty"` // of all attempts, also those with other hosts
+	// Tried lists the hosts that the transfer has given up in this round. A round ends when it returns to one of them.
+	Tried []string `json:"tried,omitempty"`
 }
 
 // Active reports whether the primary is to send the disks now.
@@ -38,6 +40,9 @@ func (t Transfer) Failure() string {
 	}
 	return fmt.Sprintf("its disks cannot be copied to %s: %s", t.Host, t.Problem)
 }
+
+// triedHosts returns the hosts of this round, including the present one.
+func (t Transfer) triedHosts() []string { return slices.Concat(t.Tried, []string{t.Host}) }
 
 // beginTransfer applies CopyOff and MoveOff. Each attempt has a generation, and so a directory, of its own.
 func beginTransfer(s *State, p *Protection, c Command) (Event, bool, error) {
@@ -56,6 +61,9 @@ func beginTransfer(s *State, p *Protection, c Command) (Event, bool, error) {
 		next = p.Transfer
 	default: // The pause after a failure keeps growing.
 		next.Failures = p.Transfer.Failures
+		if p.Transfer.Host != "" && !slices.Contains(p.Transfer.Tried, c.Backup) {
+			next.Tried = p.Transfer.triedHosts()
+		}
 	}
 	next.Move, next.Problem = next.Requested || c.Planned, ""
 	if p.Spare.Complete {
@@ -143,6 +151,20 @@ func (p Protection) startsSoon() bool { return p.Booted || p.Power.Pending() }
 
 // movesStopped reports whether the guests that are off, and their replicas, have to leave the host.
 func (n Node) movesStopped() bool { return n.Drained && !n.Leaving && !n.KeepStopped }
+
+// keepEarlierDrains is called once a node has registered again or was removed. If that has made transfers possible, the
+// operators' drains keep their meaning: they have left the guests that are off in place, and could not store KeepStopped.
+func (s *State) keepEarlierDrains(former Node) {
+	if former.Name == "" || former.Level() >= transferLevel || s.hasNodeBelow(transferLevel) {
+		return
+	}
+	for name, n := range s.Nodes {
+		if n.Drained && !n.Reported {
+			n.KeepStopped = true
+			s.Nodes = with(s.Nodes, name, n)
+		}
+	}
+}
 
 // OffLeaves reports whether the drain of a host has yet to move a guest that is off, or to replace its second copy.
 func (s State) OffLeaves(p Protection, host string) bool {

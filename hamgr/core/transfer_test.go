@@ -169,7 +169,7 @@ func TestReplicaStaysCompleteUntilTheNextOneIs(t *testing.T) {
 	c.down("", 0)
 	c.wantNext("cancel the copy to h3: it is no longer needed")
 	c.run(time.Second)
-	wantEqual(t, "the transfer", c.guest().Transfer, Transfer{})
+	wantEqual(t, "the transfer", c.guest().Transfer.Host, "")
 }
 
 func TestDrainMovesAGuestThatIsOff(t *testing.T) {
@@ -274,7 +274,7 @@ func TestRequestedMoveOfAGuestThatIsOff(t *testing.T) {
 		c.stalls = true
 		end(c)
 		c.run(time.Minute)
-		if p := c.guest(); p.Transfer != (Transfer{}) || p.Primary != "h1" || p.Home != "" || c.SecondCopy(p) != "h2" {
+		if p := c.guest(); p.Transfer.Host != "" || p.Primary != "h1" || p.Home != "" || c.SecondCopy(p) != "h2" {
 			t.Errorf("after %s: got %+v, want it as it was", name, p)
 		}
 	}
@@ -293,7 +293,56 @@ func TestFailingCopyTriesEachHostOnce(t *testing.T) {
 	c.run(45 * time.Minute) // Each host has had its attempts.
 	clear(c.failing)
 	c.run(11 * time.Minute)
-	wantEqual(t, "the host in the end", c.SecondCopy(c.guest()), "h4")
+	wantEqual(t, "the first host of the next round", c.SecondCopy(c.guest()), "h2")
+}
+
+func TestFailingCopyFindsTheOneHostThatWorks(t *testing.T) {
+	for _, repaired := range []string{"h2", "h3", "h4"} {
+		c := newOffCluster(t)
+		c.withdraw()
+		c.failing = map[string]bool{"h2": true, "h3": true, "h4": true}
+		for minute := range 180 {
+			if minute == 60 { // Each host has had its attempts.
+				delete(c.failing, repaired)
+			}
+			c.run(time.Minute)
+			c.Events = nil // Other guests' events have replaced them.
+		}
+		wantEqual(t, "the host of the copy", c.SecondCopy(c.guest()), repaired)
+	}
+}
+
+func TestUpgradeDoesNotExtendADrain(t *testing.T) {
+	for name, complete := range map[string]func(*offCluster){
+		"the last upgrade": func(c *offCluster) { c.addHost("h4") },
+		"a removal":        func(c *offCluster) { c.remove("h4") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newOffCluster(t)
+			c.editNode("h4", func(n *Node) { n.RunID = "x/13" })
+			c.drain(Node{Name: "h1"})
+			c.addHost("h5")
+			wantEqual(t, "the flag beside an older host", c.Nodes["h1"].KeepStopped, false)
+			complete(c)
+			c.run(time.Minute)
+			c.want("h1 h2", 0)
+			wantEqual(t, "the flag of a host in service", c.Nodes["h2"].KeepStopped, false)
+
+			c.drain(Node{Name: "h1"})
+			c.addHost("h3")
+			c.run(time.Minute)
+			wantEqual(t, "its host after a new drain", c.guest().Primary, "h2")
+		})
+	}
+}
+
+func TestUpgradeLetsAStoppedGuestLeaveAFailingHost(t *testing.T) {
+	c := newOffCluster(t)
+	c.editNode("h4", func(n *Node) { n.RunID = "x/13" })
+	c.commit("", Command{Kind: HostReported, Report: &Report{Host: "h1", Type: "fan", Drains: true}})
+	c.addHost("h4")
+	c.run(time.Minute)
+	wantEqual(t, "its host", c.guest().Primary, "h2")
 }
 
 func TestStartEndsATransfer(t *testing.T) {
@@ -302,7 +351,7 @@ func TestStartEndsATransfer(t *testing.T) {
 		c.commit("g1", c.MoveCommand(c.guest(), "h3", false))
 		late := propose(c.guest(), Command{Kind: MovedOff}).Command
 		c.commit("g1", Command{Kind: kind, Backup: "h2"})
-		if p := c.guest(); p.Transfer != (Transfer{}) || p.Generation != late.Generation+raise {
+		if p := c.guest(); p.Transfer.Host != "" || p.Generation != late.Generation+raise {
 			t.Errorf("%s: got %+v, want no transfer, and generation %d", kind, p, late.Generation+raise)
 		}
 		if err := Apply(&c.State, c.Index+1, late); !errors.Is(err, ErrStaleGeneration) {

@@ -3,10 +3,18 @@ package core
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
 )
+
+func wantTransfer(t *testing.T, what string, got, want Transfer) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
+	}
+}
 
 func TestBeginOfATransfer(t *testing.T) {
 	failed := Transfer{Host: "h3", Move: true, Requested: true, Home: "h3", Problem: "no space", Failures: 2}
@@ -19,7 +27,10 @@ func TestBeginOfATransfer(t *testing.T) {
 		"a copy":       {Transfer{}, Command{Kind: CopyOff, Backup: "h3"}, Transfer{Host: "h3"}, 1},
 		"a drain":      {Transfer{}, Command{Kind: CopyOff, Backup: "h3", Planned: true}, Transfer{Host: "h3", Move: true}, 1},
 		"a request":    {failed, Command{Kind: MoveOff, Backup: "h3"}, Transfer{Host: "h3", Move: true, Requested: true}, 2},
-		"another host": {failed, Command{Kind: CopyOff, Backup: "h4"}, Transfer{Host: "h4", Failures: 2}, 2},
+		"another host": {failed, Command{Kind: CopyOff, Backup: "h4"}, Transfer{Host: "h4", Failures: 2, Tried: []string{"h3"}}, 2},
+		"a new round": {
+			Transfer{Host: "h3", Failures: 6, Tried: []string{"h4"}}, Command{Kind: CopyOff, Backup: "h4"}, Transfer{Host: "h4", Failures: 6}, 2,
+		},
 		"the same host": {
 			failed, Command{Kind: CopyOff, Backup: "h3"}, Transfer{Host: "h3", Move: true, Requested: true, Home: "h3", Failures: 2}, 2,
 		},
@@ -29,7 +40,7 @@ func TestBeginOfATransfer(t *testing.T) {
 		c.change("g1", func(p *Protection) { p.Transfer = test.before })
 		generation := c.guest().Generation
 		c.commit("g1", test.command)
-		wantEqual(t, name, c.guest().Transfer, test.want)
+		wantTransfer(t, name, c.guest().Transfer, test.want)
 		wantEqual(t, name+": generation", c.guest().Generation, generation+test.raise)
 		wantEqual(t, name+": the record of a complete replica", c.guest().Spare.CompleteAt, 0)
 	}
@@ -78,12 +89,12 @@ func TestEndOfACopy(t *testing.T) {
 	c.change("g1", func(p *Protection) { p.MovedFrom = "h2" })
 	c.commit("g1", Command{Kind: CopyOff, Backup: "h3"})
 	c.commit("g1", Command{Kind: CopyOffFailed})
-	wantEqual(t, "a failure", c.guest().Transfer, Transfer{Host: "h3", Problem: "the copy has failed", FailedAt: c.view.Now, Failures: 1})
+	wantTransfer(t, "a failure", c.guest().Transfer, Transfer{Host: "h3", Problem: "the copy has failed", FailedAt: c.view.Now, Failures: 1})
 
 	c.commit("g1", Command{Kind: CopyOff, Backup: "h3"})
 	c.commit("g1", Command{Kind: CopiedOff})
 	p := c.guest()
-	if p.Transfer != (Transfer{}) || p.Keeper != "h3" || p.MovedFrom != "" || p.Spare != (Spare{Node: "h3", Of: p.Since, Complete: true}) {
+	if p.Transfer.Host != "" || p.Keeper != "h3" || p.MovedFrom != "" || p.Spare != (Spare{Node: "h3", Of: p.Since, Complete: true}) {
 		t.Errorf("got %+v, want only a complete replica on h3", p)
 	}
 }
@@ -102,7 +113,7 @@ func TestEndOfAMoveWhileOff(t *testing.T) {
 		p := c.guest()
 		wantEqual(t, "its hosts", fmt.Sprintf("%s %s %s|%s|%s", p.Primary, p.Home, p.Spare.Node, p.Keeper, p.MovedFrom),
 			fmt.Sprintf("h3 h4 %s|%[1]s|%[1]s", left))
-		if p.Generation != generation+1 || len(p.Refused) > 0 || p.Transfer != (Transfer{}) {
+		if p.Generation != generation+1 || len(p.Refused) > 0 || p.Transfer.Host != "" {
 			t.Errorf("got %+v, want the next generation, without refusals or a transfer", p)
 		}
 	}
@@ -192,12 +203,12 @@ func TestHostOfAReplica(t *testing.T) {
 }
 
 func TestInvariantsOfATransfer(t *testing.T) {
-	for transfer, valid := range map[Transfer]bool{
+	for transfer, valid := range map[*Transfer]bool{
 		{Host: "h3"}: true, {Host: "h3", Move: true, Requested: true, Home: "h3"}: true,
 		{Host: "h1"}: false, {Failures: 1}: false, {Host: "h3", Requested: true}: false, {Host: "h3", Home: "h3"}: false,
 	} {
 		c := newOffCluster(t)
-		c.change("g1", func(p *Protection) { p.Transfer = transfer })
+		c.change("g1", func(p *Protection) { p.Transfer = *transfer })
 		wantEqual(t, fmt.Sprintf("%+v", transfer), c.CheckInvariants() == nil, valid)
 	}
 

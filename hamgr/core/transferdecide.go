@@ -150,33 +150,22 @@ func (d *decider) sending() map[string]sender {
 }
 
 // transferHost returns the host for the next attempt. It stays with a host that has a partial copy, unless that has
-// failed too often, and another one has not.
+// failed too often. Each of the others then has its turn before the first one is tried again.
 func (d *decider) transferHost(p Protection) (host string, found bool) {
 	t, guest := p.Transfer, p.asBooted()
 	guest.Destination = t.Host
-	var avoided []string
+	avoidances := [][]string{t.triedHosts(), {t.Host}}
 	if t.Failures == 0 || t.Failures%transferAttempts != 0 {
-		avoided = d.needlesslyBusy(guest)
-	} else {
-		avoided = d.failedHosts(p)
+		avoidances = [][]string{d.needlesslyBusy(guest)}
 	}
 
 	asked := len(d.placement.questions)
-	if host, found = d.placement.best(guest, avoided...); found || len(avoided) == 0 || len(d.placement.questions) > asked {
-		return host, found
-	}
-	return d.placement.best(guest)
-}
-
-// failedHosts returns the hosts to which a transfer has failed since the guest's shutdown.
-func (d *decider) failedHosts(p Protection) []string {
-	hosts := []string{p.Transfer.Host}
-	for _, e := range d.state.Events {
-		if e.Kind == CopyOffFailed && e.Domain == p.Domain && !e.Time.Before(p.Since) {
-			hosts = append(hosts, e.Target)
+	for _, avoided := range avoidances {
+		if host, found = d.placement.best(guest, avoided...); found || len(avoided) == 0 || len(d.placement.questions) > asked {
+			return host, found
 		}
 	}
-	return hosts
+	return d.placement.best(guest)
 }
 
 // needlesslyBusy returns the hosts that are receiving a transfer, if another one is as good for the guest. Placement

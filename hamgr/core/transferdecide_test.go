@@ -197,17 +197,6 @@ func TestRepeatedCopyAvoidsABusyHost(t *testing.T) {
 	wantEqual(t, "the host", host, "h4")
 }
 
-func TestFailedHostsSinceTheShutdown(t *testing.T) {
-	d, p := deciderWhileOff(t, offTransfer(Transfer{Host: "h2"}))
-	d.state.Events = []Event{
-		{Kind: CopyOffFailed, Domain: "g1", Target: "earlier", Time: p.Since.Add(-1)},
-		{Kind: CopyOffFailed, Domain: "g1", Target: "h3", Time: p.Since},
-		{Kind: CopyOffFailed, Domain: "g2", Target: "of another guest", Time: p.Since},
-		{Kind: CopyOff, Domain: "g1", Target: "no failure", Time: p.Since},
-	}
-	wantEqual(t, "the hosts", strings.Join(d.failedHosts(p), ", "), "h2, h3")
-}
-
 func TestStaysOff(t *testing.T) {
 	failed := offTransfer(Transfer{Host: "h3", Problem: "no space"})
 	for name, test := range map[string]struct {

@@ -18,7 +18,7 @@ func awaitSecondCopy(t *testing.T, b *Bed, primary string, others ...string) {
 	t.Helper()
 	awaitGuest(t, b, "g1 off on "+primary+" with a second copy", func(p apiv1.ProtectionStatus) bool {
 		placed := p.Primary == primary && slices.Contains(others, p.Spare.Node)
-		return placed && p.Phase == core.Off && p.Spare.Complete && p.Transfer == core.Transfer{}
+		return placed && p.Phase == core.Off && p.Spare.Complete && p.Transfer.Host == ""
 	})
 }
 

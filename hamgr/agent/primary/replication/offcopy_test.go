@@ -276,7 +276,7 @@ func TestMoveOfAGuestThatIsOffOutlastsALeader(t *testing.T) {
 				}
 				return errors.New("leadership lost")
 			}
-			if p := s.transfer(core.MoveOff); p.Primary != "h3" || p.Transfer != (core.Transfer{}) {
+			if p := s.transfer(core.MoveOff); p.Primary != "h3" || p.Transfer.Host != "" {
 				t.Errorf("got %+v, want it on h3", p)
 			}
 		})
