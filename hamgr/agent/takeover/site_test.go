@@ -51,9 +51,9 @@ func newSite(t *testing.T, diskDir string) *site {
 		Name: "h2", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: diskDir, Log: slog.New(slog.DiscardHandler),
 	}, s)
 
-	before := libvirtDefinitions
-	libvirtDefinitions = t.TempDir()
-	t.Cleanup(func() { libvirtDefinitions = before })
+	before := virt.DefinitionDir
+	virt.DefinitionDir = t.TempDir()
+	t.Cleanup(func() { virt.DefinitionDir = before })
 
 	var err error
 	s.node.Libvirt, err = virt.Open(t.Context(), "test:///default")

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"sync"
 
 	"golang.org/x/sync/semaphore"
@@ -20,9 +19,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 )
-
-// libvirtDefinitions is where libvirt stores the definitions of its domains. Tests replace it.
-var libvirtDefinitions = "/etc/libvirt/qemu"
 
 // completing has a *semaphore.Weighted for each guest's directory. It makes a job wait for the reconciler's repair,
 // which must not continue after the start. The job then looks for itself, because that repair may have been for an
@@ -125,9 +121,8 @@ func progressOf(n *node.Node, p core.Protection) durable.Record[progress] {
 
 // recordProgress only logs an error, because a full disk must not keep the guest from starting.
 func recordProgress(n *node.Node, p core.Protection, now progress) {
-	// libvirt flushes a definition, but not its directory. If a power cut can still undo the definition, the repair
-	// must remain possible. The directory is missing if libvirt was built to use another one.
-	if err := durable.SyncDir(libvirtDefinitions); now.Done && err != nil && !errors.Is(err, fs.ErrNotExist) {
+	// If a power cut can still undo the definition, the repair must remain possible.
+	if err := virt.FlushDefinitions(); now.Done && err != nil {
 		n.Log.Warn("could not flush the guest's definition", "domain", p.Domain, "err", err)
 		return
 	}

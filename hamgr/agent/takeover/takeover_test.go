@@ -398,7 +398,7 @@ func TestRepairIsRepeatedIfItsDefinitionWasNotFlushed(t *testing.T) {
 				return 0
 			}
 			var err error
-			check.Must(t, inject.Files(libvirtDefinitions, decide, func() { err = Complete(t.Context(), s.node, s.guest()) }))
+			check.Must(t, inject.Files(virt.DefinitionDir, decide, func() { err = Complete(t.Context(), s.node, s.guest()) }))
 			check.Must(t, err)
 			s.wantDefinition(currentMemory, s.replica.Path(0))
 
@@ -450,7 +450,7 @@ func TestWaitForAnotherRepairEndsWithItsContext(t *testing.T) {
 func TestUnfinishedRepairIsRecordedAlthoughTheFlushFails(t *testing.T) {
 	s, want := newSite(t, t.TempDir()), progress{Dir: "/copy"}
 	fail := func(inject.Call) unix.Errno { return unix.EIO }
-	check.Must(t, inject.Files(libvirtDefinitions, fail, func() { recordProgress(s.node, s.guest(), want) }))
+	check.Must(t, inject.Files(virt.DefinitionDir, fail, func() { recordProgress(s.node, s.guest(), want) }))
 	if got, _, err := progressOf(s.node, s.guest()).Load(); got != want {
 		t.Errorf("got %+v (%v), want %+v", got, err, want)
 	}

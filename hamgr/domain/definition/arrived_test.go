@@ -52,3 +52,14 @@ func TestArrivalForgetsTheImagesOfAnEarlierStay(t *testing.T) {
 		t.Error("the record is left behind")
 	}
 }
+
+func TestArrivalNeedsADurableDefinition(t *testing.T) {
+	b := newRestoreBed(t)
+	b.host.Images.Own = b.dir
+	defer func(before string) { virt.DefinitionDir = before }(virt.DefinitionDir)
+	virt.DefinitionDir = filepath.Join(b.dir, "loop")
+	must(t, os.Symlink(virt.DefinitionDir, virt.DefinitionDir))
+	if err := Arrived(t.Context(), b.host, b.from.Name, true); !errors.Is(err, syscall.ELOOP) {
+		t.Errorf("got %v, want the error of the flush", err)
+	}
+}

@@ -65,7 +65,7 @@ func CheckNoSavedMemory(ctx context.Context, h *virt.Host, name string) error {
 func Arrived(ctx context.Context, h *virt.Host, name string, created bool) error {
 	return h.WithDomain(ctx, name, "record the definition of", func(d *libvirt.Domain) error {
 		_ = RecordDomain(h, d, created) // Without the record, an unused definition is left behind one day.
-		return errors.Join(discardSavedMemory(h, d), image.ForgetNewest(h, name))
+		return errors.Join(discardSavedMemory(h, d), image.ForgetNewest(h, name), virt.FlushDefinitions())
 	})
 }
 

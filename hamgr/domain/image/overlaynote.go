@@ -283,7 +283,7 @@ func (n *mergeNote) redefine(ctx context.Context, h *virt.Host, image Image, blo
 			return err
 		}
 	}
-	if err := flushDefinitions(); err != nil {
+	if err := virt.FlushDefinitions(); err != nil {
 		return err
 	}
 	return changeRecord(ctx, h, n.Guest, func(r *diskRecord) { r.replace(n.Target, image, replaced, n.Base) })
@@ -298,21 +298,10 @@ func (r *diskRecord) replace(target string, image Image, isReplaced func(path st
 	r.Older, r.Undecided = slices.DeleteFunc(r.Older, isImage), slices.DeleteFunc(r.Undecided, isImage)
 }
 
-func flushDefinitions() error {
-	if err := durable.SyncDir(libvirtDefinitions); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
-}
-
-// libvirtDefinitions is where libvirt stores definitions. It flushes each file, but not the directory. Tests
-// replace it.
-var libvirtDefinitions = "/etc/libvirt/qemu"
-
 // syncDefinitions makes the definition that libvirt has written at a pivot durable, while the guest is still paused.
 func syncDefinitions(ctx context.Context) {
-	_, _ = storageid.Once(context.WithoutCancel(ctx), switchPatience, "flush "+libvirtDefinitions, func() (any, error) {
-		return nil, durable.SyncDir(libvirtDefinitions) // The guest must be resumed in any case.
+	_, _ = storageid.Once(context.WithoutCancel(ctx), switchPatience, "flush "+virt.DefinitionDir, func() (any, error) {
+		return nil, virt.FlushDefinitions() // The guest must be resumed in any case.
 	})
 }
 

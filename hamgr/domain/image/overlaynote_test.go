@@ -288,7 +288,7 @@ func TestOverlayIsMergedOnlyWithARecordOfThat(t *testing.T) {
 
 func TestDefinitionIsDurableBeforeTheGuestWritesAndBeforeTheOverlayGoes(t *testing.T) {
 	withInterceptor(t, func(calls *interceptor) {
-		libvirtDefinitions = realTempDir(t)
+		virt.DefinitionDir = realTempDir(t)
 		g := newReturnedGuest(t)
 		var flushes atomic.Int32
 		g.withQEMU().onStep = func(step string) error {
@@ -298,7 +298,7 @@ func TestDefinitionIsDurableBeforeTheGuestWritesAndBeforeTheOverlayGoes(t *testi
 			return nil
 		}
 		calls.during(t, func(c inject.Call) unix.Errno {
-			if c == (inject.Call{Name: "flush", Path: libvirtDefinitions}) && flushes.Add(1) == 2 {
+			if c == (inject.Call{Name: "flush", Path: virt.DefinitionDir}) && flushes.Add(1) == 2 {
 				return unix.EIO
 			}
 			return 0

@@ -198,7 +198,7 @@ func (s *standIn) adopt(ctx context.Context, source *libvirtxml.DomainDiskSource
 		if now, err := virt.ParseDomain(d, 0); err != nil || !SameImage(stateOfDisk(now, s.target).source, m.To) {
 			return errors.Join(cmp.Or(err, ErrStarted), h.Define(ctx, text))
 		}
-		if err := flushDefinitions(); err != nil {
+		if err := virt.FlushDefinitions(); err != nil {
 			return err
 		}
 		r.replace(s.target, Image{Path: SourceID(source), Format: m.Format}, func(string) bool { return true })

@@ -37,7 +37,7 @@ func TestStoppedGuestAdoptsACopy(t *testing.T) {
 		"a refused definition": {func(b *bed) { b.move.Format = "unheard-of" }, "unheard-of", old},
 		"another image in use": {func(b *bed) { b.move.To = "/other.raw" }, ErrStarted.Error(), old},
 		"a failed flush": {
-			func(b *bed) { replaceForTest(b.T, &libvirtDefinitions, writeImage(b.T, b.TempDir()+"/file")+"/qemu") },
+			func(b *bed) { replaceForTest(b.T, &virt.DefinitionDir, writeImage(b.T, b.TempDir()+"/file")+"/qemu") },
 			"not a directory", moved,
 		},
 		"a record that cannot be stored": {

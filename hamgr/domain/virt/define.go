@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"time"
 
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/durable"
 )
 
 // Define creates or replaces a persistent definition. It first undoes hamgr's own changes to the XML; see UserXML.
@@ -19,6 +21,18 @@ func (h *Host) Define(ctx context.Context, xml string) error {
 		return err
 	}
 	return h.WithConnection(ctx, "define", func(c *libvirt.Connect) error { return DefineXML(c, xml) })
+}
+
+// DefinitionDir is where libvirt stores the definitions of its domains. Tests replace it.
+var DefinitionDir = "/etc/libvirt/qemu"
+
+// FlushDefinitions makes the definitions survive a power cut. libvirt flushes each file, but not the directory.
+func FlushDefinitions() error {
+	// The directory is missing if libvirt was built to use another one.
+	if err := durable.SyncDir(DefinitionDir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // DefineXML creates or replaces a persistent definition with exactly the given XML.
