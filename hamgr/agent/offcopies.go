@@ -10,6 +10,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// offCopiesAtOnce leaves half of node.Node.Copies to the guests that run, however many moves operators have requested.
+const offCopiesAtOnce = 2
+
 // offCopies holds the attempts to copy or move this host's guests while they are off; see core.Transfer.
 type offCopies struct {
 	// send is primary.CopyOff, unless a test replaces it.
@@ -36,7 +39,7 @@ func (a *Agent) startOffCopies(ctx context.Context, s core.State) {
 		_, running := a.off.progress.Load(name)
 		switch {
 		case a.off.begun[name] == p.Generation:
-		case running || a.hasJob(name) || a.replicas.Has(name) || a.isMoving(name):
+		case running || a.off.count() >= offCopiesAtOnce || a.hasJob(name) || a.replicas.Has(name) || a.isMoving(name):
 			continue
 		default:
 			a.startOffCopy(ctx, p)
@@ -54,6 +57,13 @@ func (a *Agent) startOffCopy(ctx context.Context, p core.Protection) {
 			a.off.progress.Store(p.Domain, &apiv1.SeedProgress{Percent: int(99 * done / max(total, 1))})
 		})
 	})
+}
+
+func (o *offCopies) count() (running int) {
+	for range o.progress.Range {
+		running++
+	}
+	return running
 }
 
 // addProgress adds the running attempts to the statistics of this host's guests.

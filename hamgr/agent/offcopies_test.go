@@ -126,3 +126,26 @@ func TestTransferIsInTheStatisticsFromItsStart(t *testing.T) {
 		t.Errorf("got the progress %+v, want 0%%", seed)
 	}
 }
+
+func TestMovesOfStoppedGuestsLeaveTurnsForRunningOnes(t *testing.T) {
+	a, cluster := newAgent(t), clustertest.New(t, "h1", "h2")
+	guests := []string{"a", "b", "c", "d", "e"}
+	for _, name := range guests {
+		cluster.Protect(core.Order{Domain: name, UUID: name, Disks: true}, "h1", "h2")
+		cluster.Do(name, core.Command{Kind: core.ShutDown})
+		cluster.Do(name, core.Command{Kind: core.MoveOff, Backup: "h2"})
+	}
+	started := map[string]apiv1.Stats{}
+	for _, want := range []int{2, 4, 5} {
+		end := make(chan struct{})
+		a.off.send = func(context.Context, *node.Node, core.Protection, func(done, total uint64)) { <-end }
+		a.startOffCopies(t.Context(), cluster.State())
+		a.startOffCopies(t.Context(), cluster.State())
+		a.off.addProgress(started)
+		close(end)
+		a.work.Wait()
+		if len(started) != want {
+			t.Fatalf("got attempts for %d guests, want %d", len(started), want)
+		}
+	}
+}
