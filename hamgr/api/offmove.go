@@ -21,7 +21,8 @@ func (s *Server) moveOff(r *http.Request, p core.Protection, q apiv1.FailoverReq
 		return nil, err
 	}
 	// A repeated request changes nothing. A drain's move may pause for minutes after a failure, so it is replaced.
-	if t := p.Transfer; t.Move && t.Host == to && (t.Requested || t.Active()) {
+	t, setsHome := p.Transfer, r.URL.Query().Has("home")
+	if t.Move && t.Host == to && (t.Requested || t.Active()) && (!setsHome || t.Home == to) {
 		return p, nil
 	}
 
@@ -37,7 +38,7 @@ func (s *Server) moveOff(r *http.Request, p core.Protection, q apiv1.FailoverReq
 	}
 	return s.orderedWhileOff(r, p, func(st core.State, p core.Protection) core.Command {
 		c := st.MoveCommand(p, to, false)
-		if r.URL.Query().Has("home") {
+		if setsHome {
 			c.Home = to
 		}
 		return c

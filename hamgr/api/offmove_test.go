@@ -153,3 +153,15 @@ func TestMoveEndsThePauseAfterAFailureOfADrain(t *testing.T) {
 		t.Errorf("got %+v and %v, want a new attempt", p.Transfer, err)
 	}
 }
+
+func TestMoveDuringADrainSetsThePreferredHost(t *testing.T) {
+	w := worldWithStoppedGuest(t)
+	w.setGuest("web1", func(p *core.Protection) { p.Transfer = core.Transfer{Host: "h4", Move: true} })
+	first, err := w.client("h3").MoveOff(t.Context(), "web1", "h4", true)
+	if err != nil || first.Transfer.Home != "h4" {
+		t.Errorf("got %+v and %v, want h4 as the preferred host", first.Transfer, err)
+	}
+	if p, err := w.client("h3").MoveOff(t.Context(), "web1", "h4", true); err != nil || p.Generation != first.Generation {
+		t.Errorf("got generation %d and %v for the same request, want the attempt to continue", p.Generation, err)
+	}
+}
