@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/poolmarker"
@@ -227,5 +228,35 @@ func TestOrphanInAPoolIsListed(t *testing.T) {
 		if got, err := l.listUnused(guest); !slices.Equal(got, want) || err != nil {
 			t.Errorf("%s: got %q and %v, want %q", guest, got, err, want)
 		}
+	}
+}
+
+func TestLastImageOfAStoppedGuestIsNotDeletable(t *testing.T) {
+	for name, failed := range map[string]bool{"two good copies": false, "the storage of its host has failed": true} {
+		t.Run(name, func(t *testing.T) {
+			l := newLeftImage(t)
+			l.wantAside(true)
+			l.cluster.state.Nodes["h3"] = core.Node{Name: "h3"}
+			l.protect(func(p *core.Protection) {
+				p.Phase, p.Disks, p.Spare = core.Off, true, core.Spare{Node: "h3", Complete: true}
+				if failed { // It has moved from h1 while it was off, and has no other copy yet.
+					p.Spare = core.Spare{Node: "h1", Ran: true}
+				}
+			})
+			s := l.cluster.state
+			if failed {
+				part := core.Part{
+					Kind: core.StoragePart, Name: "sda", Pools: []string{""}, Guests: []string{"web1"}, Health: core.HealthFailed,
+				}
+				s.Parts = map[string][]core.PartRecord{"h2": {{Part: part}}}
+			}
+			if _, got := s.FailedStorage(s.Protections["web1"], "h2"); got != failed {
+				t.Fatalf("got failed storage: %t, want %t", got, failed)
+			}
+			answer, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.record().Images[0], s)
+			if (answer == apiv1.DeletableYes) == failed {
+				t.Errorf("got %s: %s", answer, why)
+			}
+		})
 	}
 }

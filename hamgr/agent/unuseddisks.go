@@ -115,7 +115,7 @@ func (a *Agent) judgeSetAside(ctx context.Context, g diskstore.Guest, o image.Ow
 	older := protocol.Copy{DiskCopy: core.DiskCopy{Host: a.node.Name, Role: core.RoleReplica, State: core.CopyOutdated}}
 	protected := s.Protections[g.Name].UUID == g.UUID
 	switch answer := o.Check(ctx); {
-	case protected && !protocol.MayDelete(older, known):
+	case protected && (!protocol.MayDelete(older, known) || reliesOnOldDisks(s, s.Protections[g.Name], a.node.Name)):
 		return apiv1.DeletableNo, "the guest may have to boot from it"
 	case answer.State == storageid.Changed:
 		return apiv1.DeletableMaybe, answer.Err.Error()
@@ -134,6 +134,12 @@ func (a *Agent) judgeSetAside(ctx context.Context, g diskstore.Guest, o image.Ow
 		return apiv1.DeletableYes, "it is outdated, but the guest can return to it while it exists"
 	}
 	return apiv1.DeletableYes, "it is outdated; the guest's newest disks were last seen on " + known[0].Host
+}
+
+// reliesOnOldDisks reports whether a guest is off, and its outdated images on a host are its only protection against the
+// loss of its newest disks.
+func reliesOnOldDisks(s core.State, p core.Protection, host string) bool {
+	return p.Phase == core.Off && (s.TransferObstacle(p) != "" || p.Primary != host && s.SecondCopy(p) == "")
 }
 
 // unusedCopies lists a guest's detached disks, and its copies in disk_dir that its protection does not rely on.
