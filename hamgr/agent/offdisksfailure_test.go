@@ -31,6 +31,10 @@ func TestStoppedGuestThatCannotBeCheckedIsRefused(t *testing.T) {
 			dir := filepath.Join(g.a.node.DiskDir, "web1."+oldUUID)
 			g.must(os.Symlink(dir, dir))
 		},
+		"no longer seems to have the data": func(g *stoppedGuest, _ *virt.Info) {
+			_, err := g.a.local.CheckDisks(g.Context(), g.cluster.State(), "web1", false)
+			g.must(errors.Join(err, os.Truncate(g.path, 0)))
+		},
 		"base.raw": func(g *stoppedGuest, _ *virt.Info) {
 			base := filepath.Join(g.TempDir(), "base.raw")
 			overlay := filepath.Join(g.a.node.DiskDir, "web1."+oldUUID, "1", "vda.qcow2")

@@ -5,6 +5,7 @@ package testbed
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -118,6 +119,25 @@ func TestStoppedGuestKeepsItsImage(t *testing.T) {
 	if v := verifyGuest(t, b, "--rate", "1000"); !v.Clean() {
 		t.Errorf("got %+v, want a clean verification", v)
 	}
+}
+
+// TestEmptyImageOfAStoppedGuestIsNotCopied creates the image again, as a provisioning tool does after a disk was replaced.
+func TestEmptyImageOfAStoppedGuestIsNotCopied(t *testing.T) {
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	r := startOn(t, b, image.Disk{Format: "raw"})
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+	r.tell(t)
+	endedWhole(t, b)
+
+	const findImage = `f=$(virsh -q domblklist g1 | awk '$1 == "vda" {print $2}') && `
+	onHost(t, b, "h1", findImage+`size=$(stat -c %s "$f") && rm "$f" && truncate -s "$size" "$f"`)
+	awaitGuest(t, b, "a refused copy", func(p apiv1.ProtectionStatus) bool {
+		return strings.Contains(p.Transfer.Problem, "--keep-older")
+	})
+	t.Log(tell(t, b, "h2", "status"))
+	onHost(t, b, "h1", findImage+`! hamgr status --check && hamgr grow g1 vda +1M 2>&1 | grep -e --keep-older && rm "$f"`)
+	t.Log(tell(t, b, "h2", "start", "g1", "--lose-newer-writes", "--yes"))
+	r.check(t)
 }
 
 // TestStartEndsTheMoveOfAStoppedGuest interrupts slow moves of a guest whose image lies on a template.

@@ -245,3 +245,35 @@ func TestMoveIsNotAcknowledgedWithoutAPromotion(t *testing.T) {
 		t.Errorf("got %v, %+v and %d definitions, want a failed flush and none", err, c.guest().Transfer, len(c.defined))
 	}
 }
+
+func TestNextCopyOfAStoppedGuestDeletesThePreviousOne(t *testing.T) {
+	c := newOffCluster(t, true)
+	for range 2 {
+		c.begin(core.CopyOff)
+		must(t, c.finish())
+		c.decide(core.CopiedOff)
+	}
+	check.Until(t, "the previous copy is deleted", func() bool {
+		copies, err := c.copiesOf(guestOf(c.guest()))
+		return err == nil && len(copies) == 1 && copies[0].DirGeneration == c.hello.Generation
+	})
+}
+
+func TestPromotedCopyOfAnUnfinishedMoveCanBeBooted(t *testing.T) {
+	c := newOffCluster(t, true)
+	c.begin(core.CopyOff)
+	must(t, c.finish())
+	c.decide(core.CopiedOff)
+	c.begin(core.MoveOff)
+	must(t, c.finish())
+
+	p := c.guest()
+	p.Primary, p.Former, p.Phase, p.Generation, p.Transfer = "h2", "h1", core.Recovering, p.Generation+2, core.Transfer{}
+	r, err := c.loadCopy(p)
+	if r == nil {
+		t.Fatalf("got no copy and %v, want the promoted one", err)
+	}
+	defer r.disks.Close()
+	must(t, r.disks.Freeze(p.Generation))
+	must(t, r.disks.Sync())
+}

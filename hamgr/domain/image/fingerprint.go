@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -236,6 +237,34 @@ func (c comparison) nextFingerprints() (prints map[string]fingerprint, lost []st
 	}
 	reading.Wait()
 	return nilIfEmpty(prints), lost
+}
+
+// CheckIntact takes the report of CheckNewest for a guest that is off. It returns an error unless the guest's newest
+// images are known to have its data, so that their copies can take the place of older ones. An image that is gone passes,
+// because nothing can be copied from it.
+//
+// Unlike CheckNewest, it reads each image, because the times of a block device do not show every change.
+func CheckIntact(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error {
+	record, err := loadRecord(recordPath(h, report.Domain))
+	if err != nil {
+		return err
+	}
+	for _, d := range report.Disks {
+		if last := record.Fingerprints[d.Newest]; d.Error == "" && !d.Gone && len(last.Sums) > 0 {
+			loss, err := storageid.Once(ctx, storageid.WorkPatience, "read "+d.Newest, last.compare)
+			if err != nil {
+				return fmt.Errorf("check the data of disk %s: %w", d.Target, err)
+			}
+			if loss.serious() {
+				d.Error = errDataLost.Error()
+			}
+		}
+		if d.Error != "" {
+			return fmt.Errorf("disk %s: %s; bring the right image back, or run hamgr disks %s --keep-older to accept this one",
+				d.Target, d.Error, shell.Arg(report.Domain))
+		}
+	}
+	return nil
 }
 
 // checkData adds what the fingerprints show to a report, and to the stored record. c must have the updated record. The

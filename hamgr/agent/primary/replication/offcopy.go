@@ -188,7 +188,11 @@ func (c *offCopy) inspect() (err error) {
 			return err
 		}
 	}
-	return checkGuest(c.link)
+	if err := checkGuest(c.link); err != nil {
+		return err
+	}
+	_ = image.RecordCopy(c.ctx, h, p.Domain, p.Generation) // After an error, one replica too many may be kept.
+	return nil
 }
 
 // prepare checks the disks, and records them as a session would.

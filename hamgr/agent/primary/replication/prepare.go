@@ -130,6 +130,11 @@ func checkGuest(l *link) error {
 	if err := refuseOutdated(o, disks, err); err != nil {
 		return err
 	}
+	if o.Phase == core.Off { // The replica may have the only good copy of an image.
+		if err := image.CheckIntact(l.ctx, l.node.Libvirt, disks); err != nil {
+			return err
+		}
+	}
 	return keepEarlierCopies(l.ctx, l.node, o, disks)
 }
 
