@@ -26,7 +26,11 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 	}
 	s := a.node.Cluster.State()
 	g, err := a.local.CheckDisks(ctx, s, name, q != nil && q.KeepOlder)
-	if err != nil || q == nil {
+	if err != nil {
+		return g, err
+	}
+	if q == nil { // A replica may be deleted because of this answer.
+		err := image.AddDamage(ctx, a.node.Libvirt, &g)
 		return g, err
 	}
 

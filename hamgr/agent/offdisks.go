@@ -40,7 +40,7 @@ func (a *Agent) checkOffDisks(ctx context.Context, info virt.Info) error {
 	if g.Problem() != "" {
 		return refuseOffDisks(name, g.Advice(), g.Problem())
 	}
-	if err := image.CheckIntact(ctx, h, g); err != nil {
+	if err := image.CheckIntact(ctx, h, name); err != nil {
 		return refuseOffDisks(name, "", err.Error())
 	}
 	return image.CheckBasesOf(ctx, h, name)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"libvirt.org/go/libvirt"
 
@@ -223,5 +224,19 @@ func TestNewAgentCanWorkOnStoppedGuests(t *testing.T) {
 	a := newAgent(t)
 	if o := a.offDisks; a.off.send == nil || a.tryGuest == nil || o.list == nil || o.grow == nil || o.merge == nil || o.relocate == nil {
 		t.Errorf("got %+v, want every function to be set", o)
+	}
+}
+
+// A block device keeps its size and its time when it is discarded. After hamgr unprotect, the backup host deletes its
+// replica if the guest's host reports whole disks.
+func TestImageErasedWithoutATraceIsNotWhole(t *testing.T) {
+	g, written := newStoppedGuest(t), time.Unix(1_500_000_000, 0)
+	for _, data := range []string{"data", "\x00\x00\x00\x00"} {
+		g.must(errors.Join(os.WriteFile(g.path, []byte(data), 0o600), os.Chtimes(g.path, written, written)))
+		disks, err := g.a.Disks(t.Context(), "web1", nil)
+		g.must(err)
+		if problem := disks.Disks[0].Error; (problem == "") != (data == "data") {
+			t.Errorf("with the data %q: got the error %q", data, problem)
+		}
 	}
 }

@@ -122,22 +122,31 @@ func TestStoppedGuestKeepsItsImage(t *testing.T) {
 }
 
 // TestEmptyImageOfAStoppedGuestIsNotCopied creates the image again, as a provisioning tool does after a disk was replaced.
+// After a move, the image is in disk_dir, and the replica is an overlay.
 func TestEmptyImageOfAStoppedGuestIsNotCopied(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
-	r := startOn(t, b, image.Disk{Format: "raw"})
-	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
-	r.tell(t)
-	endedWhole(t, b)
+	for _, host := range []string{"h1", "h2"} {
+		t.Run(host, func(t *testing.T) {
+			b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+			r := startOn(t, b, image.Disk{Format: "raw"})
+			tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+			r.tell(t)
+			endedWhole(t, b)
+			if host != "h1" {
+				tell(t, b, "h3", "move", "g1", host)
+				awaitSecondCopy(t, b, host, "h1")
+			}
 
-	const findImage = `f=$(virsh -q domblklist g1 | awk '$1 == "vda" {print $2}') && `
-	onHost(t, b, "h1", findImage+`size=$(stat -c %s "$f") && rm "$f" && truncate -s "$size" "$f"`)
-	awaitGuest(t, b, "a refused copy", func(p apiv1.ProtectionStatus) bool {
-		return strings.Contains(p.Transfer.Problem, "--keep-older")
-	})
-	t.Log(tell(t, b, "h2", "status"))
-	onHost(t, b, "h1", findImage+`! hamgr status --check && hamgr grow g1 vda +1M 2>&1 | grep -e --keep-older && rm "$f"`)
-	t.Log(tell(t, b, "h2", "start", "g1", "--lose-newer-writes", "--yes"))
-	r.check(t)
+			const findImage = `f=$(virsh -q domblklist g1 | awk '$1 == "vda" {print $2}') && `
+			onHost(t, b, host, findImage+`size=$(stat -c %s "$f") && rm "$f" && truncate -s "$size" "$f"`)
+			awaitGuest(t, b, "a refused copy", func(p apiv1.ProtectionStatus) bool {
+				return strings.Contains(p.Transfer.Problem, "--keep-older")
+			})
+			t.Log(tell(t, b, "h3", "status"))
+			onHost(t, b, host, findImage+`! hamgr status --check && hamgr grow g1 vda +1M 2>&1 | grep -e --keep-older && rm "$f"`)
+			t.Log(tell(t, b, "h3", "start", "g1", "--lose-newer-writes", "--yes"))
+			r.check(t)
+		})
+	}
 }
 
 // TestStartEndsTheMoveOfAStoppedGuest interrupts slow moves of a guest whose image lies on a template.

@@ -20,7 +20,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
-	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -48,6 +47,8 @@ type fingerprint struct {
 	Run     string           `json:"run,omitempty"` // the virt.Run that was using the image
 	// Missed means that the image has been seen missing since, and has not come back with the same Content.
 	Missed bool `json:"missed,omitempty"`
+	// Templates describes the image's backing files by path, if the guest is off.
+	Templates map[string]content `json:"templates,omitempty"`
 }
 
 // dataLoss counts the blocks of a fingerprint that an image no longer has.
@@ -62,6 +63,10 @@ type dataLoss struct {
 func (l dataLoss) serious() bool {
 	return l.erased > l.of/2 || l.otherFile && (l.missed || l.changed > l.of/16)
 }
+
+// overwritten reports whether most of an image has changed, which no edit explains while its guest is off. An image with
+// only a few blocks consists of its format's own tables, and those change when it grows.
+func (l dataLoss) overwritten() bool { return l.of >= fingerprintBlocks/2 && l.changed > l.of/2 }
 
 // readImage calls read with an image that is open without readahead.
 func readImage[T any](path string, read func(*os.File) (T, error)) (result T, err error) {
@@ -225,6 +230,9 @@ func (c comparison) nextFingerprints() (prints map[string]fingerprint, lost []st
 		}
 		reading.Go(func() {
 			next, isLost := c.followData(image.Path)
+			if next.Content.Final {
+				next.Templates = c.templatesOf(image)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			if next.Taken != 0 {
@@ -237,34 +245,6 @@ func (c comparison) nextFingerprints() (prints map[string]fingerprint, lost []st
 	}
 	reading.Wait()
 	return nilIfEmpty(prints), lost
-}
-
-// CheckIntact takes the report of CheckNewest for a guest that is off. It returns an error unless the guest's newest
-// images are known to have its data, so that their copies can take the place of older ones. An image that is gone passes,
-// because nothing can be copied from it.
-//
-// Unlike CheckNewest, it reads each image, because the times of a block device do not show every change.
-func CheckIntact(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error {
-	record, err := loadRecord(recordPath(h, report.Domain))
-	if err != nil {
-		return err
-	}
-	for _, d := range report.Disks {
-		if last := record.Fingerprints[d.Newest]; d.Error == "" && !d.Gone && len(last.Sums) > 0 {
-			loss, err := storageid.Once(ctx, storageid.WorkPatience, "read "+d.Newest, last.compare)
-			if err != nil {
-				return fmt.Errorf("check the data of disk %s: %w", d.Target, err)
-			}
-			if loss.serious() {
-				d.Error = errDataLost.Error()
-			}
-		}
-		if d.Error != "" {
-			return fmt.Errorf("disk %s: %s; bring the right image back, or run hamgr disks %s --keep-older to accept this one",
-				d.Target, d.Error, shell.Arg(report.Domain))
-		}
-	}
-	return nil
 }
 
 // checkData adds what the fingerprints show to a report, and to the stored record. c must have the updated record. The

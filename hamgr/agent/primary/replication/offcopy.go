@@ -201,6 +201,10 @@ func (c *offCopy) prepare(disks []image.Disk) error {
 	if err := errors.Join(image.CheckOverlaid(disks, p.CopyShared), c.images.Check(c.ctx)); err != nil {
 		return err
 	}
+	// An image may have changed while the reader started. From now on, c.images shows that.
+	if err := errors.Join(image.CheckIntact(c.ctx, n.Libvirt, p.Domain), image.CheckBasesOf(c.ctx, n.Libvirt, p.Domain)); err != nil {
+		return err
+	}
 	// The record of this copy would hide a change that the present replica lacks.
 	if p.Spare.Complete && (diskmirror.ImagesChanged(n, p) || diskmirror.DisksRedefined(n, p, c.info)) {
 		withdrawal := c.command(core.SpareFound, "")

@@ -131,7 +131,7 @@ func checkGuest(l *link) error {
 		return err
 	}
 	if o.Phase == core.Off { // The replica may have the only good copy of an image.
-		if err := image.CheckIntact(l.ctx, l.node.Libvirt, disks); err != nil {
+		if err := image.CheckIntact(l.ctx, l.node.Libvirt, o.Domain); err != nil {
 			return err
 		}
 	}

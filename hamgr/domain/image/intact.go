@@ -1,0 +1,156 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
+)
+
+// The images of a guest that is off are copied without a boot, which would show that they are damaged. The copy then takes
+// the place of the replica. This file checks the images first. Unlike CheckNewest, it always reads them, because the
+// times of a block device do not show every change.
+
+var errTemplateChanged = errors.New("has changed since the guest's shutdown")
+
+// CheckIntact returns an error unless the images of a guest that is off are known to have the guest's data.
+// Errors: virt.ErrNoDomain.
+func CheckIntact(ctx context.Context, h *virt.Host, name string) error {
+	damage, err := findDamage(ctx, h, name)
+	if err != nil || len(damage) == 0 {
+		return err
+	}
+	target := slices.Min(slices.Collect(maps.Keys(damage)))
+	for _, wrongImage := range []error{errDataLost, errTemplateChanged, errOlderNamesake, errUnrecognized} {
+		if errors.Is(damage[target], wrongImage) {
+			return fmt.Errorf("disk %s: %w; bring the right image back, or run hamgr disks %s --keep-older to accept this one",
+				target, damage[target], shell.Arg(name))
+		}
+	}
+	return fmt.Errorf("disk %s: %w; make its storage available", target, damage[target])
+}
+
+// AddDamage adds the findings of CheckIntact to a report of CheckNewest.
+func AddDamage(ctx context.Context, h *virt.Host, report *apiv1.GuestDisks) error {
+	known := slices.ContainsFunc(report.Disks, func(d apiv1.DiskFile) bool { return d.Error != "" })
+	if report.Running || len(report.Disks) == 0 || known { // Stalled storage would delay the answer again.
+		return nil
+	}
+	damage, err := findDamage(ctx, h, report.Domain)
+	for i, d := range report.Disks {
+		if found := damage[d.Target]; found != nil {
+			report.Disks[i].Error = found.Error()
+		}
+	}
+	return err
+}
+
+// findDamage returns what is wrong with the newest images that a guest's definition still has, by their recorded target.
+func findDamage(ctx context.Context, h *virt.Host, name string) (map[string]error, error) {
+	c := comparison{diskDir: h.Images.Own}
+	err := h.WithDomain(ctx, name, "inspect the disks of", func(d *libvirt.Domain) error {
+		_, persistent, err := resolvedXML(ctx, h, d)
+		if err != nil {
+			return err
+		}
+		c.defined = writableImages(persistent)
+		c.record, err = loadRecord(recordPath(h, name))
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	damage, defined := map[string]error{}, slices.Collect(maps.Values(c.defined))
+	for target, image := range c.record.Disks {
+		isNewest := func(i Image) bool { return SameImage(i.Path, image.Path) }
+		if !filepath.IsAbs(image.Path) || !slices.ContainsFunc(defined, isNewest) {
+			continue
+		}
+		if err := c.checkImage(ctx, image.Path); err != nil {
+			damage[target] = err
+		}
+	}
+	return damage, nil
+}
+
+// checkImage lets an image pass if it is gone, because nothing can be copied from it.
+func (c comparison) checkImage(ctx context.Context, path string) error {
+	info, answer := c.examine(path)
+	if answer.State == storageid.Gone {
+		return nil
+	}
+	last := c.record.Fingerprints[path]
+	if answer.State != storageid.Present || len(last.Sums) == 0 {
+		return answer.Err
+	}
+
+	loss, err := storageid.Once(ctx, storageid.WorkPatience, "read "+path, last.compare)
+	if err != nil {
+		return err
+	}
+	cut := info.Size() < last.Content.Size && info.Size() <= slices.Max(slices.Collect(maps.Keys(last.Sums)))
+	if loss.serious() || last.Content.Final && (cut || loss.overwritten()) {
+		return errDataLost
+	}
+	return checkTemplates(ctx, path, last.Templates)
+}
+
+// checkTemplates compares the backing files that an image still has with their earlier state.
+func checkTemplates(ctx context.Context, path string, before map[string]content) error {
+	if len(before) == 0 {
+		return nil
+	}
+	chain, err := backingChain(ctx, path)
+	if err != nil {
+		return err
+	}
+	for _, template := range chain {
+		was, known := before[template]
+		if !known {
+			continue
+		}
+		info, err := statImage(ctx, template)
+		if err != nil {
+			return err
+		}
+		if !was.matches(info) {
+			return fmt.Errorf("its backing file %s %w", template, errTemplateChanged)
+		}
+	}
+	return nil
+}
+
+// templatesOf returns the Templates of an image's next fingerprint. They stay as they were at the guest's shutdown. The
+// bases of hamgr's overlays have records of their own.
+func (c comparison) templatesOf(image Image) map[string]content {
+	if image.Format != "qcow2" || virt.GenerationOf(c.diskDir, image.Path) > 0 {
+		return nil
+	}
+	if last := c.record.Fingerprints[image.Path]; last.Content.Final {
+		return last.Templates
+	}
+
+	ctx, templates := context.Background(), map[string]content{}
+	chain, _ := backingChain(ctx, image.Path) // What cannot be read now is not compared later.
+	for _, template := range chain {
+		if info, err := statImage(ctx, template); err == nil && info.Mode().IsRegular() {
+			templates[template] = contentOf(info)
+		}
+	}
+	return nilIfEmpty(templates)
+}
+
+func backingChain(ctx context.Context, path string) ([]string, error) {
+	return storageid.Call(ctx, "the backing files of "+path, func() ([]string, error) { return storage.BackingChain(path) })
+}
