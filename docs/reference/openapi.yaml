@@ -1423,6 +1423,11 @@ paths:
           name: accept
           schema:
             type: string
+        - description: Check it as for a request with these keys in explicit.
+          in: query
+          name: explicit
+          schema:
+            type: string
         - description: Also measure an unprotected guest and its link, and predict the overhead. The parameter takes effect whenever it is present, whatever its value.
           in: query
           name: measure
@@ -3594,6 +3599,10 @@ components:
         overhead:
           anyOf:
             - $ref: '#/components/schemas/Overhead'
+            - type: "null"
+        restored:
+          anyOf:
+            - $ref: '#/components/schemas/ProtectRequest'
             - type: "null"
         unknown:
           type: boolean

@@ -53,6 +53,11 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 	if mode := a.q.Mode; mode != "" { // It may come from the guest's backup.
 		rows = append(rows, apiv1.CheckResult{Name: apiv1.ModeRow, OK: true, Detail: "checked for " + string(mode) + " mode"})
 	}
+	if !protected && a.info.Restored != nil {
+		rows = append(rows, apiv1.CheckResult{
+			Name: "restored", OK: true, Detail: "the options that you do not set come from its backup", Restored: a.info.Restored,
+		})
+	}
 	rows = append(rows, a.rows(ctx, refusal)...)
 	if a.p.Mode == p.Mode {
 		rows = append(rows, s.nextReplicaRows(ctx, st, p)...)

@@ -124,6 +124,18 @@ func TestCheckNamesTheRestoredMode(t *testing.T) {
 	}
 }
 
+func TestCheckReturnsTheRestoredOptions(t *testing.T) {
+	w := restoredWorld(t, apiv1.ProtectRequest{Mode: core.Checkpoint, Backup: "h3"})
+	for query, backup := range map[string]string{"": "h3", "&mode=buffer&explicit=mode,backup": "h2"} {
+		rows, err := client.Get[[]apiv1.CheckResult](t.Context(), w.client("h1"), "/v1/check?domain=web1"+query)
+		check.Must(t, err)
+		hasOptions := func(r apiv1.CheckResult) bool { return r.Restored != nil && r.Restored.Mode == core.Checkpoint }
+		if !strings.HasSuffix(rows[0].Detail, "replicated to "+backup) || !slices.ContainsFunc(rows, hasOptions) {
+			t.Errorf("%q: got %+v, want a replica on %s, and the options from the backup", query, rows, backup)
+		}
+	}
+}
+
 // A restore warns of a host that may start a second copy, also just after hamgr unprotect.
 func TestAutostartIsUnknownUntilItIsRestored(t *testing.T) {
 	for ended, known := range map[*core.Ended]bool{

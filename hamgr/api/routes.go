@@ -81,6 +81,7 @@ func (s *Server) routes() []route {
 				"instead. It can be on any host. ?copy-shared: Check it as for a request with copy_shared. " +
 				"?overlay: Check it as for a request with overlay. ?mode=MODE: Check it for this protection mode. " +
 				"?accept=CODES: Check it as for a request that accepts these risks, separated by commas. " +
+				"?explicit=KEYS: Check it as for a request with these keys in explicit. " +
 				"?measure: Also measure an unprotected guest and its link, and " +
 				"predict the overhead."},
 		{"POST /v1/alarms/test", apiv1.Operator, answer(s.testAlarms),

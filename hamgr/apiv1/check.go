@@ -13,6 +13,8 @@ type CheckResult struct {
 	Note bool `json:"note,omitempty"`
 	// Overhead is set only in the result named "overhead".
 	Overhead *Overhead `json:"overhead,omitempty"`
+	// Restored has the options from a restored guest's backup. It is set only in the result named "restored".
+	Restored *ProtectRequest `json:"restored,omitempty"`
 }
 
 // GuestRow returns the name of the first CheckResult for a guest.

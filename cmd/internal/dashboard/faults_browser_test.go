@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"fmt"
 	"net/http"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -179,6 +180,55 @@ func checksTheChosenMode(t *testing.T, open opener) {
 			t.Errorf("got the mode %q, want restart", mode)
 		}
 	})
+}
+
+// A restored guest takes each omitted option from its backup, so the dialog must check and request all that it shows.
+func requestsTheOptionsThatItShows(t *testing.T, open opener) {
+	type request = apiv1.ProtectRequest
+	saved := request{Mode: core.ModeRestart, Backup: "h3", Overlay: true, Unbuffered: []string{"bfd"}}
+	for _, k := range []struct {
+		saved  *request
+		choose map[string]string
+		want   request
+	}{
+		{nil, nil, request{Mode: core.Buffer}},
+		{&saved, nil, request{Mode: core.ModeRestart, Backup: "h3", Overlay: true}},
+		{&saved, map[string]string{"mode": "buffer", "backup": "", "overlay": ""}, request{Mode: core.Buffer}},
+		{&request{Mode: core.Checkpoint, Backup: "gone"}, nil, request{Mode: core.Checkpoint}},
+		{&request{Mode: "unheard-of"}, nil, request{Mode: core.Buffer}},
+	} {
+		c := small().upgraded()
+		c.other, c.restored = []apiv1.HostGuest{{Domain: "shop", Node: "h2", MemoryBytes: gib, Running: true}}, k.saved
+		x := open(c, desk, "#guest/shop")
+		x.click("#protect")
+		x.untilText("dialog .progress", "guest agent")
+		for id, value := range k.choose {
+			x.choose(id, value)
+			x.untilText("dialog .progress", "guest agent")
+		}
+		if k.saved != nil {
+			x.untilText("dialog .progress", "It was restored.")
+		}
+		shown := ask[string](x, `[...document.querySelectorAll('dialog select')].map((e) => e.value).join()`)
+		x.click("#do")
+		x.untilText("dialog .progress", "shop is protected")
+		if k.saved == &saved {
+			x.untilText("dialog .progress", "shop keeps the other options from its backup. It sends bfd without waiting")
+		}
+
+		want := k.want
+		want.Domain, want.Explicit = "shop", []string{"mode", "backup", "overlay"}
+		wantShown := fmt.Sprint(want.Mode, ",", want.Backup, ",", map[bool]string{true: "yes"}[want.Overlay])
+		c.do(func() {
+			if shown != wantShown || !reflect.DeepEqual(c.requested, want) {
+				t.Errorf("got the fields %q and the request %+v, want %+v", shown, c.requested, want)
+			}
+			q := c.lastCheck
+			if q.Get("mode") != string(want.Mode) || q.Has("overlay") != want.Overlay || q.Get("explicit") != "mode,backup,overlay" {
+				t.Errorf("got the check %v, want one for %+v", q, want)
+			}
+		})
+	}
 }
 
 func warnsOfLostWrites(_ *testing.T, open opener) {

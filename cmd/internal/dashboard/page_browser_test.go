@@ -113,6 +113,7 @@ func TestPage(t *testing.T) {
 		"the total of a failover":     omitsTheWaitForAClient,
 		"what screen readers hear":    tellsScreenReadersTheCondition,
 		"move a stopped guest":        movesAStoppedGuest,
+		"protect a restored guest":    requestsTheOptionsThatItShows,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

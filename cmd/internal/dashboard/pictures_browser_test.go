@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // scene is one view of the dashboard to take a screenshot of.
@@ -25,12 +28,20 @@ func dialogScene(build func() *cluster, address, button string) scene {
 	}}
 }
 
+func restoredGuest() *cluster {
+	c := small()
+	c.other = []apiv1.HostGuest{{Domain: "shop", Node: "h2", MemoryBytes: gib, Running: true}}
+	c.restored = &apiv1.ProtectRequest{Mode: core.Checkpoint, Backup: "h3"}
+	return c
+}
+
 func scenes() map[string]scene {
 	all := map[string]scene{
 		"dialog-move":        dialogScene(small, "guest/web1", "#move"),
 		"dialog-unprotect":   dialogScene(small, "guest/web1", "#unprotect"),
 		"dialog-drain":       dialogScene(small, "host/h1", "#drain"),
 		"dialog-protect":     dialogScene(trouble, "guest/build", "#protect"),
+		"dialog-restored":    dialogScene(restoredGuest, "guest/shop", "#protect"),
 		"dialog-long-drain":  dialogScene(busyHosts, "host/h1", "#drain"),
 		"dialog-start":       dialogScene(withStaleCopy, "guest/web1", "#start"),
 		"site-cluster":       {cluster: largeSite},

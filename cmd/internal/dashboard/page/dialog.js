@@ -12,7 +12,7 @@ const closed = (o) => o !== latest || !dialog.open;
 
 // ask shows an order. plan says what it would do, as the cluster is now: {title, what, verb, fields, stamp, no}; no is why it cannot be
 // done. plan is given a function that its fields call when a choice has changed. run does it, and reports: say(tone, text) for each step.
-// What takes longer to find out (more) is told when it is known.
+// What takes longer to find out (more) is told when it is known. more is given a function to call if it has changed a choice.
 // An order does not begin before the operator has seen each line of more that is marked as harmful. A line that is marked as
 // refused disables the order.
 export async function ask(plan, run, more) {
@@ -29,10 +29,14 @@ export async function ask(plan, run, more) {
   showMore(o);
 }
 
-// rethink describes the order again after a choice has changed. It keeps the stamp, so go still reports a change of the cluster.
-function rethink(o) {
+// replan describes the order again after a choice has changed. It keeps the stamp, so go still reports a change of the cluster.
+function replan(o) {
   o.shown = {...o.plan(), stamp: o.shown.stamp};
   draw(o);
+}
+
+function rethink(o) {
+  replan(o);
   showMore(o);
 }
 
@@ -41,7 +45,7 @@ function showMore(o) {
   if (!o.findOut || o.shown.no) return;
   o.more = {tone: 'busy', text: 'Checking requirements…'};
   draw(o);
-  const pending = o.findOut().then((lines) => {
+  const pending = o.findOut(() => replan(o)).then((lines) => {
     if (o.pending !== pending) return; // This is the answer for an earlier choice.
     Object.assign(o, {more: lines, pending: null});
     draw(o);

@@ -273,7 +273,28 @@ export function unprotectGuest(name) {
   });
 }
 
-const chosen = {backup: '', mode: '', overlay: '', accept: new Set()};
+// The dialog shows these options, so a restored guest must not take them from its backup.
+const explicit = ['mode', 'backup', 'overlay'];
+
+// modeChoices has each mode's label, and then its effects.
+const modeChoices = {
+  buffer: [
+    'Continue without a reboot (buffer mode)',
+    'hamgr will continuously replicate it to a backup host.',
+    'Its network latency will increase, because outgoing packets wait for the backup host.',
+  ],
+  restart: [
+    'Reboot from its disks (restart mode)',
+    'hamgr will continuously replicate its disks to a backup host.',
+    'After a host failure, it will reboot there.',
+  ],
+  checkpoint: [
+    'Continue from a checkpoint (checkpoint mode)',
+    'hamgr will continuously replicate it to a backup host.',
+    'A host failure may roll back work that its clients have seen.',
+  ],
+};
+
 const agentPatience = 240000; // ms, because hamgr waits for the agent of a guest that has just started
 const riskRow = 'risk: ';
 
@@ -281,7 +302,7 @@ const riskRow = 'risk: ';
 const remedyOf = (advice) => advice.split('; or pass --accept')[0];
 
 // riskLine describes a risk, with a checkbox that accepts it.
-function riskLine(row) {
+function riskLine(row, chosen) {
   const code = row.name.slice(riskRow.length);
   const box = h('input', {
     type: 'checkbox',
@@ -299,11 +320,12 @@ function riskLine(row) {
 }
 
 // requestProtection sends the choices of the dialog.
-async function requestProtection(name) {
+async function requestProtection(name, chosen) {
   const request = {
     domain: name,
+    mode: chosen.mode,
+    explicit,
     ...(chosen.backup && {backup: chosen.backup}),
-    ...(chosen.mode && {mode: chosen.mode}),
     ...(chosen.overlay && {overlay: true}),
     ...(chosen.accept.size > 0 && {accept: [...chosen.accept]}),
   };
@@ -316,9 +338,10 @@ async function requestProtection(name) {
 }
 
 // protectFields returns the choices of the dialog. changed is called after each, because the checks depend on them.
-function protectFields(hosts, changed) {
+function protectFields(hosts, chosen, changed) {
   const pick = (field) => (e) => {
     chosen[field] = e.target.value;
+    chosen.settled = true;
     chosen.accept.clear();
     changed();
   };
@@ -326,10 +349,7 @@ function protectFields(hosts, changed) {
     (field) =>
     ([value, text]) =>
       h('option', {value, selected: chosen[field] === value}, text);
-  const modes = [
-    ['', 'Continue without a reboot (buffer mode)'],
-    ['restart', 'Reboot from its disks (restart mode)'],
-  ];
+  const modes = [...chosen.modes].map((mode) => [mode, modeChoices[mode][0]]);
   const shares = [
     ['', 'Keep writing to them'],
     ['yes', 'Write to overlays (the images become outdated)'],
@@ -360,56 +380,71 @@ function protectFields(hosts, changed) {
 }
 
 export function protectGuest(name) {
-  Object.assign(chosen, {backup: '', mode: '', overlay: '', accept: new Set()});
+  const chosen = {backup: '', mode: 'buffer', overlay: '', accept: new Set(), modes: new Set(['buffer', 'restart'])};
+  let hosts = [];
+  // preselect takes the choices from a restored guest's backup. Once they are settled, only the operator changes them.
+  const preselect = (saved) => {
+    chosen.settled = true;
+    if (Object.hasOwn(modeChoices, saved.mode)) chosen.mode = saved.mode;
+    if (hosts.includes(saved.backup)) chosen.backup = saved.backup;
+    if (saved.overlay) chosen.overlay = 'yes';
+    chosen.modes.add(chosen.mode);
+  };
+  const findOut = async (redraw) => {
+    const {lines, restored} = await checked(name, chosen);
+    if (!restored || chosen.settled) return lines;
+    preselect(restored);
+    redraw();
+    return findOut(redraw);
+  };
   const plan = (changed) => {
     const g = (known.guests || []).find((x) => x.domain === name);
     const title = say`Protect ${name}`;
     const action = !find(name) && g && findHost(g.node)?.actions?.protect;
     if (!action?.possible) return {title, no: whyNot(action)};
+    hosts = action.hosts || [];
     return {
       title,
       stamp: g.node,
       verb: 'Protect',
-      fields: protectFields(action.hosts || [], changed),
-      what: [
-        say`${name} will keep running on ${g.node}.`,
-        ...(chosen.mode === 'restart'
-          ? ['hamgr will continuously replicate its disks to a backup host.', 'After a host failure, it will reboot there.']
-          : [
-              'hamgr will continuously replicate it to a backup host.',
-              'Its network latency will increase, because outgoing packets wait for the backup host.',
-            ]),
-      ],
+      fields: protectFields(hosts, chosen, changed),
+      what: [say`${name} will keep running on ${g.node}.`, ...modeChoices[chosen.mode].slice(1)],
     };
   };
   ask(
     plan,
     async (tell, closed) => {
       tell('busy', 'Checking requirements…');
-      const began = await requestProtection(name);
+      const began = await requestProtection(name, chosen);
       tell('good', 'The guest can be protected.', true);
+      if (began.restored) tell('quiet', say`${name} keeps the other options from its backup.`);
+      if (began.unbuffered)
+        tell('warn', say`It sends ${began.unbuffered.join(', ')} without waiting for its replica, so a failover may repeat those packets.`);
       if (began.warning) tell('warn', h('bdi', null, ours(began.warning)));
       await firstCopy(began, tell, closed);
     },
-    () => checked(name),
+    findOut,
   );
 }
 
-// checked says what keeps a guest from being protected as chosen, and what would make it slow.
-async function checked(name) {
+// checked says what keeps a guest from being protected as chosen, and what would make it slow. restored has the options
+// from its backup, if any.
+async function checked(name, chosen) {
   try {
-    const options = (chosen.mode && '&mode=' + chosen.mode) + (chosen.overlay && '&overlay');
+    const options = `&explicit=${explicit}&mode=${chosen.mode}` + (chosen.overlay && '&overlay');
     const all = await get('/v1/check?domain=' + encodeURIComponent(name) + options, agentPatience);
-    const rows = all.filter((r) => !r.ok || r.advice);
-    if (rows.length === 0) return {tone: 'good', text: 'All checks passed.'};
     const line = (r) => ({
       tone: r.ok ? 'warn' : 'bad',
       refused: !r.ok,
       text: [h('bdi', null, ours(r.detail || r.name)), r.advice && h('bdi', {class: 'advice'}, ours(r.advice))],
     });
-    return rows.map((r) => (!r.ok && r.name.startsWith(riskRow) ? riskLine(r) : line(r)));
+    const lines = all.filter((r) => !r.ok || r.advice).map((r) => (!r.ok && r.name.startsWith(riskRow) ? riskLine(r, chosen) : line(r)));
+    if (lines.length === 0) lines.push({tone: 'good', text: 'All checks passed.'});
+    const {restored, detail} = all.find((r) => r.restored) || {};
+    if (restored) lines.unshift({tone: 'quiet', harmful: true, text: sentence(detail)});
+    return {lines, restored};
   } catch (e) {
-    return {tone: e.code === 'forbidden' ? 'bad' : 'quiet', text: [e.message, h('span', {class: 'advice'}, e.advice)]};
+    return {lines: {tone: e.code === 'forbidden' ? 'bad' : 'quiet', text: [e.message, h('span', {class: 'advice'}, e.advice)]}};
   }
 }
 
