@@ -25,6 +25,7 @@ var (
 type definitionMemo struct {
 	labelled     label
 	recorded     protectionVersion
+	optionsUsed  protectionVersion
 	retryRemoval time.Time
 }
 
@@ -34,7 +35,7 @@ type label struct {
 	elsewhere bool
 }
 
-// protectionVersion identifies the state of a protection in which a guest's definition was recorded.
+// protectionVersion identifies the state of a protection in which a step was done.
 type protectionVersion struct {
 	uuid       string
 	generation uint64
@@ -54,7 +55,8 @@ func (r *Reconciler) startDefinitions(ctx context.Context, v view) {
 			// The steps are independent, so each one runs even if another has failed.
 			labelErr := r.labelDefinition(ctx, v.state, name, d, memo)
 			recordErr := r.recordDefinition(ctx, v.state, name, d, memo)
-			return errors.Join(labelErr, recordErr, r.tryRemoval(ctx, name, d, memo))
+			optionsErr := r.forgetRestoredOptions(v.state.Protections[name], d, memo)
+			return errors.Join(labelErr, recordErr, optionsErr, r.tryRemoval(ctx, name, d, memo))
 		})
 	}
 	r.definitions = memos
@@ -103,6 +105,21 @@ func (r *Reconciler) recordDefinition(
 		return fmt.Errorf("record the definition: %w", err)
 	}
 	memo.recorded = now
+	return nil
+}
+
+// forgetRestoredOptions deletes the options from a guest's backup once its protection has taken them over for good. A
+// failed first sync ends the protection, and the next attempt needs them again.
+func (r *Reconciler) forgetRestoredOptions(p core.Protection, d virt.Summary, memo *definitionMemo) error {
+	now := protectionVersion{p.UUID, p.Generation, p.Phase}
+	established := p.Phase == core.Protected || p.Phase == core.Off
+	if !established || p.UUID != d.UUID || p.Primary != r.node.Name || memo.optionsUsed == now {
+		return nil
+	}
+	if err := r.host.ForgetRestoredOptions(p.UUID); err != nil {
+		return fmt.Errorf("delete the options from its backup: %w", err)
+	}
+	memo.optionsUsed = now
 	return nil
 }
 

@@ -18,7 +18,7 @@ func TestDefinitionWorkIsNotRepeated(t *testing.T) {
 
 		for call, want := range map[string]int{
 			"LabelDefinition web1": 1, "RecordDefinition web1": 2, "CleanUpDefinition web1": 0,
-			"RecordDefinition db1": 0, "Ping db1": 2,
+			"RecordDefinition db1": 0, "Ping db1": 2, "ForgetRestoredOptions web1": 1,
 		} {
 			if got := w.count(call); got != want {
 				w.t.Errorf("%s: got %d calls, want %d", call, got, want)

@@ -36,7 +36,7 @@ type guest struct {
 	tracked, watched, disksChanged  bool
 	disks                           apiv1.GuestDisks
 
-	job, replica bool
+	job, replica, optionsUsed bool
 }
 
 // world is the host h1, its agent and its cluster. Its tests run in a synctest bubble.
@@ -347,6 +347,10 @@ func (h fakeHost) LabelDefinition(_ context.Context, name string, elsewhere bool
 
 func (h fakeHost) RecordDefinition(_ context.Context, name string) error {
 	return h.on("RecordDefinition", name, func(g *guest) { g.recorded = true })
+}
+
+func (h fakeHost) ForgetRestoredOptions(uuid string) error {
+	return h.on("ForgetRestoredOptions", uuid, func(g *guest) { g.optionsUsed = true })
 }
 
 func (h fakeHost) RecordedDefinitions() (uuids []string) {

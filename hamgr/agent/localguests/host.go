@@ -44,6 +44,7 @@ type host interface {
 	RecordedDefinitions() (uuids []string)
 	IsDefinitionRecorded(uuid string) (recorded, made bool)
 	ForgetDefinition(uuid string) error
+	ForgetRestoredOptions(uuid string) error
 	CleanUpDefinition(ctx context.Context, uuid string) error
 	CanUndefine(ctx context.Context, name, uuid string) (bool, error)
 	Undefine(ctx context.Context, name, uuid string) (gone bool, err error)
@@ -113,6 +114,10 @@ func (realHost) Cut(taps []string) error { return errors.Join(input.Cut(taps), b
 
 func (h realHost) LabelDefinition(ctx context.Context, name string, elsewhere bool) error {
 	return h.n.Libvirt.LabelDefinition(ctx, name, elsewhere)
+}
+
+func (h realHost) ForgetRestoredOptions(uuid string) error {
+	return definition.SetRestoredOptions(h.n.Libvirt.Images.Own, uuid, nil)
 }
 
 func (h realHost) RecordDefinition(ctx context.Context, name string) error {

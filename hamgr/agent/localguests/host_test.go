@@ -20,6 +20,7 @@ import (
 
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -177,6 +178,41 @@ func TestDefinitionOfAGuestThatRanSinceStays(t *testing.T) {
 	check.Must(t, h.libvirt.Destroy(t.Context(), "shop"))
 	if h.reconcile(shopEndedOn("h2")) == "" {
 		t.Error("got no definition of a guest that a user has started here, want it kept")
+	}
+}
+
+// hamgr protect removes the protection if the first sync fails. The next attempt needs the backup's options again.
+func TestRestoredOptionsOutliveAFailedFirstSync(t *testing.T) {
+	for name, c := range map[string]struct {
+		primary, uuid string
+		phase         core.Phase
+		kept          bool
+	}{
+		"a failed sync":     {"h1", shopUUID, core.Syncing, true},
+		"no backup host":    {"h1", shopUUID, core.Solo, true},
+		"another guest":     {"h1", "other", core.Protected, true},
+		"the original":      {"h2", shopUUID, core.Off, true},
+		"protected":         {"h1", shopUUID, core.Protected, false},
+		"protected but off": {"h1", shopUUID, core.Off, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newDriverHost(t)
+			dir := h.libvirt.Images.Own
+			check.Must(t, definition.SetRestoredOptions(dir, shopUUID, &apiv1.ProtectRequest{Mode: core.ModeRestart}))
+			if c.phase != core.Off {
+				check.Must(t, h.libvirt.WithDomain(t.Context(), "shop", "start", (*libvirt.Domain).Create))
+			}
+			s := shopProtectedOn(c.primary, c.uuid)
+			p := s.Protections["shop"]
+			p.Phase = c.phase
+			s.Protections["shop"] = p
+
+			h.reconcile(s)
+			h.reconcile(shopEndedOn("h1"))
+			if q, err := definition.RestoredOptions(dir, shopUUID); err != nil || (q != nil) != c.kept {
+				t.Errorf("got the options %+v (%v), want them kept: %t", q, err, c.kept)
+			}
+		})
 	}
 }
 

@@ -157,7 +157,8 @@ var situations = map[string]situation{
 			w.define(name, guest{state: running, labelled: true})
 			w.protect(name, "h1", core.Protected)
 		},
-		func(_ *world, g guest) bool { return g.recorded && !g.labelled }, []string{"RecordDefinition"},
+		func(_ *world, g guest) bool { return g.recorded && g.optionsUsed && !g.labelled },
+		[]string{"RecordDefinition", "ForgetRestoredOptions"},
 	},
 	"unprotected elsewhere": {
 		func(w *world, name string) {

@@ -49,14 +49,10 @@ func saveRecord(h *virt.Host, uuid string, r record) error {
 	return nil
 }
 
-// Record calls RecordDomain for a protected guest that runs on this host, and deletes its restored options.
+// Record calls RecordDomain for a protected guest that runs on this host.
 func Record(ctx context.Context, h *virt.Host, name string) error {
 	return h.WithDomain(ctx, name, "record the definition of", func(d *libvirt.Domain) error {
-		uuid, err := d.GetUUIDString()
-		if err != nil {
-			return err
-		}
-		return errors.Join(RecordDomain(h, d, false), SetRestoredOptions(h.Images.Own, uuid, nil))
+		return RecordDomain(h, d, false)
 	})
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // A restore needs no cluster, so the options of protection from the backup wait on the host. They are deleted once the
-// guest runs and is protected.
+// guest is protected.
 
 func restoredOptions(diskDir, uuid string) durable.Record[apiv1.ProtectRequest] {
 	return durable.Record[apiv1.ProtectRequest](filepath.Join(diskDir, "restored", filepath.Base(uuid)))

@@ -8,14 +8,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 )
 
-func TestRestoredOptionsLastUntilTheGuestIsProtected(t *testing.T) {
+func TestRestoredOptionsLastUntilTheyAreDeleted(t *testing.T) {
 	b := newRestoreBed(t)
-	b.host.Images.Own = b.dir
 	must(t, SetRestoredOptions(b.dir, b.from.UUID, &apiv1.ProtectRequest{Prefer: "h2"}))
 	if q, err := RestoredOptions(b.dir, b.from.UUID); err != nil || q == nil || q.Prefer != "h2" {
 		t.Errorf("got %+v (%v), want the stored options", q, err)
 	}
-	must(t, Record(t.Context(), b.host, b.from.Name))
+	must(t, SetRestoredOptions(b.dir, b.from.UUID, nil))
 	if q, err := RestoredOptions(b.dir, b.from.UUID); err != nil || q != nil {
 		t.Errorf("got %+v (%v), want no options", q, err)
 	}
@@ -26,7 +25,6 @@ func TestRestoredOptionsLastUntilTheGuestIsProtected(t *testing.T) {
 
 func TestFaultsOfRestoredOptionsAreReported(t *testing.T) {
 	b := newRestoreBed(t)
-	b.host.Images.Own = b.dir
 	must(t, os.MkdirAll(filepath.Join(b.dir, "restored", b.from.UUID, "entry"), 0o700))
 	if q, err := RestoredOptions(b.dir, b.from.UUID); err == nil || q != nil {
 		t.Errorf("got %+v (%v), want an error", q, err)
@@ -34,10 +32,7 @@ func TestFaultsOfRestoredOptionsAreReported(t *testing.T) {
 	if SetRestoredOptions(b.dir, b.from.UUID, &apiv1.ProtectRequest{}) == nil {
 		t.Error("got no error for options that cannot be stored")
 	}
-	if Record(t.Context(), b.host, b.from.Name) == nil {
+	if SetRestoredOptions(b.dir, b.from.UUID, nil) == nil {
 		t.Error("got no error for options that cannot be deleted")
-	}
-	if recorded, _ := IsRecorded(b.host, b.from.UUID); !recorded {
-		t.Error("the definition is not recorded")
 	}
 }
