@@ -3921,7 +3921,7 @@ components:
             - "null"
         restored:
           anyOf:
-            - $ref: '#/components/schemas/ProtectRequest'
+            - $ref: '#/components/schemas/RestoredOptions'
             - type: "null"
         running:
           type: boolean
@@ -5991,6 +5991,69 @@ components:
         restored:
           items:
             $ref: '#/components/schemas/core.Protection'
+          type:
+            - array
+            - "null"
+      type: object
+    RestoredOptions:
+      properties:
+        accept:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        after:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        after_timeout_ms:
+          type: integer
+        anti_affinity:
+          type: string
+        autostart:
+          type: boolean
+        backup:
+          type: string
+        copy_shared:
+          type: boolean
+        domain:
+          type: string
+        epoch_ms:
+          type: integer
+        explicit:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        input:
+          anyOf:
+            - type: boolean
+            - type: "null"
+        lose_newer_writes:
+          type: boolean
+        max_pause_percent:
+          type: integer
+        mode:
+          description: 'Known values: buffer, checkpoint, restart.'
+          type: string
+        on_loss:
+          description: 'Known values: restart, stop.'
+          type: string
+        overlay:
+          type: boolean
+        prefer:
+          type: string
+        probe:
+          anyOf:
+            - $ref: '#/components/schemas/ProbeRequest'
+            - type: "null"
+        unbuffered:
+          items:
+            type: string
           type:
             - array
             - "null"

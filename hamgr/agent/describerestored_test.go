@@ -21,7 +21,7 @@ func TestRestoredOptionsAreDescribed(t *testing.T) {
 	}
 	const warning = "the options from its backup"
 	dir, uuid := b.a.node.Libvirt.Images.Own, describe().UUID
-	b.must(definition.SetRestoredOptions(dir, uuid, &apiv1.ProtectRequest{Prefer: "h2"}))
+	b.must(definition.SetRestoredOptions(dir, uuid, &apiv1.RestoredOptions{Prefer: "h2"}))
 	if d := describe(); d.Restored == nil || d.Restored.Prefer != "h2" || strings.Contains(d.Findings.Warnings.String(), warning) {
 		t.Errorf("got the options %+v and the warnings %q, want the stored options", d.Restored, d.Warnings)
 	}

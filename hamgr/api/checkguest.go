@@ -55,7 +55,8 @@ func (s *Server) checkGuest(request context.Context, q apiv1.ProtectRequest, mea
 	}
 	if !protected && a.info.Restored != nil {
 		rows = append(rows, apiv1.CheckResult{
-			Name: "restored", OK: true, Detail: "the options that you do not set come from its backup", Restored: a.info.Restored,
+			Name: "restored", OK: true, Detail: "the options that you do not set come from its backup",
+			Restored: &a.info.Restored.ProtectRequest,
 		})
 	}
 	rows = append(rows, a.rows(ctx, refusal)...)

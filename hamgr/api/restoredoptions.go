@@ -17,7 +17,7 @@ func (a *admission) useRestoredOptions() (err error) {
 	if a.info.Restored == nil {
 		return nil
 	}
-	q, saved, primary := &a.q, *a.info.Restored, a.p.Primary
+	q, saved, primary := &a.q, a.info.Restored.ProtectRequest, a.p.Primary
 	omits := func(keys ...string) bool {
 		return !slices.ContainsFunc(keys, func(key string) bool { return slices.Contains(q.Explicit, key) })
 	}
@@ -67,7 +67,7 @@ func (a *admission) useRestoredOptions() (err error) {
 	}
 
 	a.p, err = a.policyOf(*q, a.st)
-	a.p.Primary = primary
+	a.p.Primary, a.p.Autostart = primary, a.info.Restored.Autostart
 	return err
 }
 

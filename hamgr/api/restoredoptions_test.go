@@ -22,7 +22,7 @@ func restoredWorld(t *testing.T, saved apiv1.ProtectRequest) *world {
 		check.Must(t, err)
 	}
 	info := running("web1")
-	info.Restored = &saved
+	info.Restored = &apiv1.RestoredOptions{ProtectRequest: saved}
 	w.nodes["h1"].agent.domains["web1"] = info
 	return w
 }
@@ -56,7 +56,7 @@ func TestRestoredOptionsFillWhatIsOmitted(t *testing.T) {
 	for _, c := range [][2]apiv1.ProtectRequest{
 		{{Domain: "web1"}, withoutConsent}, {others, others}, {defaults, defaults}, {command, filled}, {typed, typed},
 	} {
-		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c[0], info: apiv1.DomainInfo{Restored: &saved}}
+		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c[0], info: apiv1.DomainInfo{Restored: &apiv1.RestoredOptions{ProtectRequest: saved}}}
 		check.Must(t, a.useRestoredOptions())
 		if !reflect.DeepEqual(a.q, c[1]) || len(a.ofRestore) > 0 {
 			t.Errorf("got %+v and the warnings %q, want %+v", a.q, a.ofRestore, c[1])
@@ -91,10 +91,21 @@ func TestRestoredGuestIsProtectedWhileItBoots(t *testing.T) {
 	}
 }
 
+func TestProtectionTakesTheAutostartThatARestoreHasLeftOff(t *testing.T) {
+	for _, autostart := range []bool{false, true} {
+		w := restoredWorld(t, apiv1.ProtectRequest{})
+		w.nodes["h1"].agent.domains["web1"].Restored.Autostart = autostart
+		p, err := w.client("h1").Protect(t.Context(), apiv1.ProtectRequest{Domain: "web1"}, false)
+		if err != nil || p.Autostart != autostart {
+			t.Errorf("got autostart = %t and %v, want %t", p.Autostart, err, autostart)
+		}
+	}
+}
+
 func TestBackupGivesNoConsent(t *testing.T) {
 	w := riskyWorld(t, core.RiskLocalNetwork)
 	info := w.nodes["h1"].agent.domains["web1"]
-	info.Restored = &apiv1.ProtectRequest{Accept: core.Risks}
+	info.Restored = &apiv1.RestoredOptions{Accept: core.Risks}
 	w.nodes["h1"].agent.domains["web1"] = info
 
 	if _, err := w.protectWeb1(t.Context(), core.Buffer); !isCode(err, apiv1.CodeRefused) {
@@ -165,7 +176,7 @@ func TestRestoredOptionsYieldToEachGivenValue(t *testing.T) {
 		},
 	} {
 		c.given.Domain, c.want.Domain = "web1", "web1"
-		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c.given, info: apiv1.DomainInfo{Restored: &c.saved}}
+		a := &admission{Server: w.nodes["h1"].server, st: w.agreed, q: c.given, info: apiv1.DomainInfo{Restored: &apiv1.RestoredOptions{ProtectRequest: c.saved}}}
 		if err := a.useRestoredOptions(); err != nil || !reflect.DeepEqual(a.q, c.want) {
 			t.Errorf("%s: got %+v and %v, want %+v", name, a.q, err, c.want)
 		}

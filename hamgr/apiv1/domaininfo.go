@@ -46,7 +46,7 @@ type DomainInfo struct {
 
 	SlowDevices []core.SlowDevice `json:"slow_devices"`
 
-	Restored *ProtectRequest `json:"restored,omitempty"` // the options from its backup, until it is protected again
+	Restored *RestoredOptions `json:"restored,omitempty"` // until it is protected again
 
 	Cards []core.NetworkCard `json:"cards,omitempty"`
 
@@ -77,4 +77,12 @@ func (d DomainInfo) Found() GuestFindings {
 		return GuestFindings{}
 	}
 	return *d.Findings
+}
+
+// RestoredOptions is what a restore leaves for the guest's next protection.
+type RestoredOptions struct {
+	ProtectRequest // the options from its backup
+	// Autostart means that the restore has left autostart off, because another host could have started a second copy.
+	// A protection prevents that.
+	Autostart bool `json:"autostart,omitempty"`
 }

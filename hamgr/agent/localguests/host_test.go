@@ -198,7 +198,7 @@ func TestRestoredOptionsOutliveAFailedFirstSync(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newDriverHost(t)
 			dir := h.libvirt.Images.Own
-			check.Must(t, definition.SetRestoredOptions(dir, shopUUID, &apiv1.ProtectRequest{Mode: core.ModeRestart}))
+			check.Must(t, definition.SetRestoredOptions(dir, shopUUID, &apiv1.RestoredOptions{Mode: core.ModeRestart}))
 			if c.phase != core.Off {
 				check.Must(t, h.libvirt.WithDomain(t.Context(), "shop", "start", (*libvirt.Domain).Create))
 			}

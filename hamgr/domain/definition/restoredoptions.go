@@ -11,12 +11,12 @@ import (
 // A restore needs no cluster, so the options of protection from the backup wait on the host. They are deleted once the
 // guest is protected.
 
-func restoredOptions(diskDir, uuid string) durable.Record[apiv1.ProtectRequest] {
-	return durable.Record[apiv1.ProtectRequest](filepath.Join(diskDir, "restored", filepath.Base(uuid)))
+func restoredOptions(diskDir, uuid string) durable.Record[apiv1.RestoredOptions] {
+	return durable.Record[apiv1.RestoredOptions](filepath.Join(diskDir, "restored", filepath.Base(uuid)))
 }
 
 // RestoredOptions returns the options that a restore has left for a guest's next protection, or nil.
-func RestoredOptions(diskDir, uuid string) (*apiv1.ProtectRequest, error) {
+func RestoredOptions(diskDir, uuid string) (*apiv1.RestoredOptions, error) {
 	q, found, err := restoredOptions(diskDir, uuid).Load()
 	if !found {
 		return nil, err
@@ -25,7 +25,7 @@ func RestoredOptions(diskDir, uuid string) (*apiv1.ProtectRequest, error) {
 }
 
 // SetRestoredOptions stores the options for a guest's next protection. If q is nil, it deletes them.
-func SetRestoredOptions(diskDir, uuid string, q *apiv1.ProtectRequest) error {
+func SetRestoredOptions(diskDir, uuid string, q *apiv1.RestoredOptions) error {
 	r := restoredOptions(diskDir, uuid)
 	if q != nil {
 		return r.Store(*q)

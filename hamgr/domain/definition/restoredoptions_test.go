@@ -10,7 +10,7 @@ import (
 
 func TestRestoredOptionsLastUntilTheyAreDeleted(t *testing.T) {
 	b := newRestoreBed(t)
-	must(t, SetRestoredOptions(b.dir, b.from.UUID, &apiv1.ProtectRequest{Prefer: "h2"}))
+	must(t, SetRestoredOptions(b.dir, b.from.UUID, &apiv1.RestoredOptions{Prefer: "h2"}))
 	if q, err := RestoredOptions(b.dir, b.from.UUID); err != nil || q == nil || q.Prefer != "h2" {
 		t.Errorf("got %+v (%v), want the stored options", q, err)
 	}
@@ -29,7 +29,7 @@ func TestFaultsOfRestoredOptionsAreReported(t *testing.T) {
 	if q, err := RestoredOptions(b.dir, b.from.UUID); err == nil || q != nil {
 		t.Errorf("got %+v (%v), want an error", q, err)
 	}
-	if SetRestoredOptions(b.dir, b.from.UUID, &apiv1.ProtectRequest{}) == nil {
+	if SetRestoredOptions(b.dir, b.from.UUID, &apiv1.RestoredOptions{}) == nil {
 		t.Error("got no error for options that cannot be stored")
 	}
 	if SetRestoredOptions(b.dir, b.from.UUID, nil) == nil {

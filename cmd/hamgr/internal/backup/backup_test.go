@@ -30,8 +30,10 @@ type backupHost struct {
 	night    int
 	addedVDB bool   // to the persistent definition
 	devices  string // further ones in the definition
-	reports  []apiv1.BackupReport
-	status   apiv1.Status
+
+	noAutostart bool
+	reports     []apiv1.BackupReport
+	status      apiv1.Status
 
 	statusRequests int
 }
@@ -83,7 +85,7 @@ func (h *backupHost) snapshot(w http.ResponseWriter, r *http.Request) {
 	}
 	h.night++
 	s := apiv1.Snapshot{ID: "s", Node: "h2", Domain: name, UUID: snapshotUUID, XML: definition("vda"), Consistency: apiv1.WasOff,
-		Autostart: new(true),
+		Autostart: new(!h.noAutostart),
 		Time:      time.Date(2020, 1, h.night, 12, 0, 0, 0, time.UTC),
 		Disks:     []apiv1.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
 	if h.addedVDB {

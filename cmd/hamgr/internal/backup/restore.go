@@ -85,6 +85,9 @@ func (j *backupJob) runRestore(cmd *cobra.Command) error {
 		if r.Protection != nil {
 			fmt.Fprintln(w, "hamgr protect keeps the options that it had at the time of the backup.")
 		}
+		if r.Protection != nil && r.autostartLeftOff {
+			fmt.Fprintln(w, "hamgr protect also turns its autostart on again, and off on the other hosts.")
+		}
 		fmt.Fprintf(w, "Next: virsh start %[1]s, and hamgr protect %[1]s\n", shell.Arg(r.Domain))
 	})
 }
@@ -110,7 +113,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup, cfg config
 		guest.MayRun, guest.Autostart = true, nil // The cluster keeps the autostart setting of a protected guest.
 		err = j.rollback.checkGuest(ctx, b)
 	} else if j.copyName == "" {
-		err = j.checkCluster(ctx, guest, &r)
+		err = j.checkCluster(ctx, &guest, &r)
 	}
 	if err != nil {
 		return r, err
@@ -145,7 +148,11 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup, cfg config
 		return r, err
 	}
 
-	if err := definition.SetRestoredOptions(cfg.DiskDir, b.UUID, b.Protection); err != nil {
+	var options *apiv1.RestoredOptions
+	if b.Protection != nil {
+		options = &apiv1.RestoredOptions{ProtectRequest: *b.Protection, Autostart: r.autostartLeftOff}
+	}
+	if err := definition.SetRestoredOptions(cfg.DiskDir, b.UUID, options); err != nil {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("its options were not saved, so pass them to hamgr protect: %v", err))
 		return r, nil
 	}

@@ -25,8 +25,8 @@ func (j *backupJob) askCluster(ctx context.Context) (apiv1.Status, []apiv1.HostG
 }
 
 // checkCluster refuses to restore a guest that is protected or running. If the cluster cannot be asked, or another host
-// may start the guest too, it adds a warning to r.
-func (j *backupJob) checkCluster(ctx context.Context, guest definition.FromBackup, r *restoreResult) error {
+// may start the guest too, it adds a warning to r. In the latter case, it also turns the guest's autostart off.
+func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBackup, r *restoreResult) error {
 	status, guests, lookupErr := j.askCluster(ctx)
 	for _, p := range status.Protections {
 		if p.Domain == guest.Name {
@@ -40,12 +40,19 @@ func (j *backupJob) checkCluster(ctx context.Context, guest definition.FromBacku
 		r.Warnings = append(r.Warnings,
 			"the cluster could not be asked about the guest; make sure that it does not run on another host")
 	}
+	hadAutostart := guest.Autostart != nil && *guest.Autostart
 	for _, g := range guests {
 		switch {
 		case g.UUID != guest.UUID:
 		case g.Running:
 			return apiv1.Failure(apiv1.CodeConflict, "shut it down first", "%s is running on %s", g.Domain, g.Node)
-		case g.Node != status.Node && (g.Autostart == nil || *g.Autostart):
+		case g.Node == status.Node || g.Autostart != nil && !*g.Autostart:
+		case hadAutostart:
+			guest.Autostart, r.autostartLeftOff = new(false), true
+			r.Warnings = append(r.Warnings, fmt.Sprintf("autostart is left off, because %s could start a second copy when it "+
+				"boots; run virsh autostart --disable %s there, and then virsh autostart %s here",
+				g.Node, shell.Arg(g.Domain), shell.Arg(guest.Name)))
+		default:
 			r.Warnings = append(r.Warnings, fmt.Sprintf("%s could start a second copy when it boots; "+
 				"protect the guest, or run virsh autostart --disable %s there", g.Node, shell.Arg(g.Domain)))
 		}

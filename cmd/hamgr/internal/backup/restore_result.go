@@ -24,6 +24,8 @@ type restoreResult struct {
 	Warnings []string            `json:"warnings,omitempty"`
 
 	Protection *apiv1.ProtectRequest `json:"protection,omitempty"` // the options that hamgr protect will use
+
+	autostartLeftOff bool
 }
 
 func (r restoreResult) describe(w io.Writer) {

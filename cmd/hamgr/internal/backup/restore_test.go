@@ -71,7 +71,7 @@ func (h *restoreHost) autostart(name string) bool {
 	return on
 }
 
-func (h *restoreHost) options(uuid string) *apiv1.ProtectRequest {
+func (h *restoreHost) options(uuid string) *apiv1.RestoredOptions {
 	q, err := definition.RestoredOptions(h.diskDir, uuid)
 	check.Must(h, err)
 	return q
@@ -115,18 +115,20 @@ func TestRestoreKeepsAutostartAndOptions(t *testing.T) {
 	h := newRestoreHost(t)
 	h.want(4, restoreWeb1, "still protected")
 	h.status.Protections = nil
-	for _, c := range []struct {
-		node      string
-		autostart *bool
-		warns     bool
-	}{{"h2", new(false), false}, {"h1", new(true), false}, {"h2", new(true), true}, {"h2", nil, true}} {
-		h.guests = []apiv1.HostGuest{{Domain: "web1", UUID: snapshotUUID, Node: c.node, Autostart: c.autostart}}
+	for _, g := range []apiv1.HostGuest{
+		{UUID: snapshotUUID, Node: "h2", Autostart: new(false)}, // a definition that hamgr has yet to remove
+		{UUID: snapshotUUID, Node: "h1", Autostart: new(true)},
+		{UUID: snapshotUUID, Node: "h1"},
+		{UUID: "another", Node: "h2", Autostart: new(true)},
+	} {
+		g.Domain = "web1"
+		h.guests = []apiv1.HostGuest{g}
 		out := h.want(0, restoreWeb1+" --yes", "hamgr protect web1\n", "keeps the options")
-		if strings.Contains(out, "virsh autostart --disable web1") != c.warns || !h.autostart("web1") {
-			t.Errorf("%+v: got the autostart %v and %q", c, h.autostart("web1"), out)
+		if strings.Contains(out, "virsh autostart") || !h.autostart("web1") {
+			t.Errorf("%+v: got the autostart %v and %q", g, h.autostart("web1"), out)
 		}
 	}
-	want := &apiv1.ProtectRequest{Domain: "web1", Mode: core.ModeRestart, Prefer: "h2"}
+	want := &apiv1.RestoredOptions{Domain: "web1", Mode: core.ModeRestart, Prefer: "h2"}
 	if got := h.options(snapshotUUID); !reflect.DeepEqual(got, want) || h.accepted != 4 {
 		t.Errorf("got the options %+v and %d accepted disks, want %+v and 4", got, h.accepted, want)
 	}
@@ -141,6 +143,39 @@ func TestRestoreKeepsAutostartAndOptions(t *testing.T) {
 	}
 	h.guests = nil
 	h.want(0, restoreWeb1+" --yes", "could not be asked")
+}
+
+func TestRestoreLeavesOnlyOneAutostart(t *testing.T) {
+	h := newRestoreHost(t)
+	h.status.Protections = nil
+	const commands = "run virsh autostart --disable web1 there, and then virsh autostart web1 here"
+	for _, elsewhere := range []*bool{new(true), nil} {
+		h.guests = nil
+		h.want(0, restoreWeb1+" --yes") // The next restore has to turn autostart off.
+		h.guests = []apiv1.HostGuest{{Domain: "web1", UUID: snapshotUUID, Node: "h2", Autostart: elsewhere}}
+		out := h.want(0, restoreWeb1+" --yes", "left off, because h2 could", commands, "hamgr protect also")
+		if h.autostart("web1") || !h.options(snapshotUUID).Autostart {
+			t.Errorf("got the autostart %t, the options %+v and %q, want it only in the options",
+				h.autostart("web1"), h.options(snapshotUUID), out)
+		}
+	}
+
+	h.want(0, "backup web1 DIR", "will not contain its options")
+	if out := h.want(0, restoreWeb1+" --yes", commands); h.autostart("web1") || strings.Contains(out, "hamgr protect also") {
+		t.Errorf("got the autostart %t and %q for a backup without options", h.autostart("web1"), out)
+	}
+}
+
+func TestRestoreWithoutAutostartWarnsOfAnotherHostsAutostart(t *testing.T) {
+	h := newRestoreHost(t)
+	h.noAutostart = true
+	h.want(0, "backup web1 DIR")
+	h.status.Protections = nil
+	h.guests = []apiv1.HostGuest{{Domain: "web1", UUID: snapshotUUID, Node: "h2", Autostart: new(true)}}
+	out := h.want(0, restoreWeb1, "h2 could start a second copy")
+	if h.autostart("web1") || h.options(snapshotUUID).Autostart || strings.Contains(out, "left off") {
+		t.Errorf("got the options %+v and %q, want no autostart now or later", h.options(snapshotUUID), out)
+	}
 }
 
 func TestSeveralGuests(t *testing.T) {
