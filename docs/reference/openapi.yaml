@@ -4668,6 +4668,8 @@ components:
           type: string
         pending:
           type: string
+        replica:
+          $ref: '#/components/schemas/ReplicaVerdict'
         since:
           format: date-time
           type: string
@@ -5963,6 +5965,14 @@ components:
           type:
             - array
             - "null"
+      type: object
+    ReplicaVerdict:
+      properties:
+        host:
+          type: string
+        state:
+          description: 'Known values: complete, disks, stale, syncing.'
+          type: string
       type: object
     RestoreRequest:
       properties:

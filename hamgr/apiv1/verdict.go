@@ -59,7 +59,26 @@ type GuestVerdict struct {
 	AtRisk    bool           `json:"at_risk,omitempty"`  // it would not survive the next failure
 	Degraded  bool           `json:"degraded,omitempty"` // it has a fault that its phase does not show
 	Pending   string         `json:"pending,omitempty"`  // stop or reboot
+
+	Replica ReplicaVerdict `json:"replica,omitzero"` // also while the guest is off
 }
+
+// ReplicaVerdict says where a guest's replica is. It is zero if there is none.
+type ReplicaVerdict struct {
+	Host  string       `json:"host"`
+	State ReplicaState `json:"state"`
+}
+
+// ReplicaState is syncing, complete, disks or stale.
+type ReplicaState string
+
+// The states of a replica.
+const (
+	ReplicaSyncing  ReplicaState = "syncing"
+	ReplicaComplete ReplicaState = "complete"
+	ReplicaDisks    ReplicaState = "disks" // it is complete, but has no memory
+	ReplicaStale    ReplicaState = "stale" // it may lack the last writes of a guest that is off
+)
 
 // Down reports whether the guest is down or may be down.
 func (v GuestVerdict) Down() bool { return v.Condition == GuestDown || v.Condition == GuestMayBeDown }
@@ -71,6 +90,7 @@ func (s *Status) Assess() {
 	for i := range s.Protections {
 		p := &s.Protections[i]
 		p.Verdict = judgeGuest(p, down, reasons[p.Domain])
+		p.Verdict.Replica = judgeReplica(actions.State, p.Protection)
 		p.Actions = actions.forGuest(p)
 	}
 	s.AssessHosts()
@@ -175,6 +195,22 @@ func judgeGuest(p *ProtectionStatus, down Outages, r guestReasons) GuestVerdict 
 		return is(GuestSeeding, p.slowed(), reason{why: p.Seeding()})
 	}
 	return is(GuestProtected, p.slowed(), reason{})
+}
+
+// judgeReplica needs only the nodes of s.
+func judgeReplica(s core.State, p core.Protection) ReplicaVerdict {
+	switch host := s.ReplicaHost(p); {
+	case host == "" || host == p.Primary:
+		return ReplicaVerdict{}
+	case p.Phase == core.Off && p.Spare.LacksWrites():
+		return ReplicaVerdict{host, ReplicaStale}
+	case p.Phase != core.Off && p.Phase != core.Protected:
+		return ReplicaVerdict{host, ReplicaSyncing}
+	case p.Phase == core.Off || p.Mode == core.ModeRestart:
+		return ReplicaVerdict{host, ReplicaDisks}
+	default:
+		return ReplicaVerdict{host, ReplicaComplete}
+	}
 }
 
 // verdict completes the verdict of a guest that is down or may be down.

@@ -166,6 +166,30 @@ func TestHostVerdicts(t *testing.T) {
 	}
 }
 
+func TestHostCountsTheReplicaOfAStoppedGuest(t *testing.T) {
+	off, restarts := inPhase(core.Off), guestWith(func(p *ProtectionStatus) { p.Mode = core.ModeRestart })
+	removed := func(s *Status) { s.Nodes[1].Name = "h9" }
+	for name, c := range map[string]struct {
+		edits []statusEdit
+		want  ReplicaVerdict
+	}{
+		"running":      {nil, ReplicaVerdict{"h2", ReplicaComplete}},
+		"restart mode": {[]statusEdit{restarts}, ReplicaVerdict{"h2", ReplicaDisks}},
+		"syncing":      {[]statusEdit{inPhase(core.Syncing)}, ReplicaVerdict{"h2", ReplicaSyncing}},
+		"solo":         {[]statusEdit{inPhase(core.Solo), withSpare(core.Spare{})}, ReplicaVerdict{}},
+		"off":          {[]statusEdit{off, completeReplica}, ReplicaVerdict{"h2", ReplicaDisks}},
+		"off, stale":   {[]statusEdit{off, withSpare(core.Spare{})}, ReplicaVerdict{"h2", ReplicaStale}},
+		"off, removed": {[]statusEdit{off, completeReplica, removed}, ReplicaVerdict{}},
+		"off, alone":   {[]statusEdit{off}, ReplicaVerdict{}},
+	} {
+		s := assessedAfter(c.edits...)
+		got, count := s.Protections[0].Verdict.Replica, s.Nodes[1].Verdict.Replicas
+		if got != c.want || count != strings.Count(c.want.Host, "h2") {
+			t.Errorf("%s: got %+v and %d replicas on h2, want %+v", name, got, count, c.want)
+		}
+	}
+}
+
 func TestSummary(t *testing.T) {
 	hint := func(s *Status) { s.Problems = []Problem{{Message: "a hint", Advisory: true}} }
 	waits := guestWith(func(p *ProtectionStatus) { p.Waiting = "for h1" })

@@ -53,9 +53,13 @@ var partNames = map[core.PartKind]string{
 // AssessHosts is the part of Assess that sets the verdicts of the nodes.
 func (s *Status) AssessHosts() {
 	guests, replicas, reasons := map[string]int{}, map[string]int{}, map[string]reason{}
+	members := core.State{Nodes: map[string]core.Node{}}
+	for _, n := range s.Nodes {
+		members.Nodes[n.Name] = n.Node
+	}
 	for i := range s.Protections {
 		guests[s.Protections[i].Primary]++
-		replicas[s.Protections[i].Backup]++
+		replicas[judgeReplica(members, s.Protections[i].Protection).Host]++
 	}
 	for _, p := range s.Problems {
 		if r := reasons[p.Host]; p.Guest == "" && !p.Advisory {

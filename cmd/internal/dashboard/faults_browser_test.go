@@ -354,10 +354,31 @@ func tellsScreenReadersTheCondition(_ *testing.T, open opener) {
 	}
 }
 
+func stopBesideReplica(p *core.Protection) {
+	p.Phase, p.Spare, p.Backup = core.Off, core.Spare{Node: p.Backup, Complete: true}, ""
+}
+
+func withStoppedGuest() *cluster {
+	c := newCluster(3).upgraded()
+	c.protect("web1", "h1", "h2")
+	return c.change("web1", stopBesideReplica)
+}
+
+func seesTheReplicaOfAStoppedGuest(_ *testing.T, open opener) {
+	x := open(withStoppedGuest(), desk, "#guest/web1")
+	x.click("#unprotect")
+	x.untilText("dialog .will", "Its replica on h2 will be deleted.")
+	x.click("#close")
+	x.untilText(".one .heads", "h2")
+	x.untilText(".one .replica", "disks")
+	x.run(`location.hash = 'host/h2'`)
+	x.untilText(".card", "1 replica web1 off")
+	x.run(`location.hash = ''`)
+	x.untilText(".rows .unseen", "Off on \u2068h1\u2069, replica on \u2068h2")
+}
+
 func movesAStoppedGuest(t *testing.T, open opener) {
-	c := small().upgraded().change("web1", func(p *core.Protection) {
-		p.Phase, p.Backup, p.Spare = core.Off, "", core.Spare{Node: "h2", Complete: true}
-	})
+	c := withStoppedGuest()
 	x := open(c, desk, "#guest/web1")
 	x.click("#move")
 	x.untilText("dialog .will", "web1 will move from h1 to h2. It stays off")

@@ -114,6 +114,7 @@ func TestPage(t *testing.T) {
 		"what screen readers hear":    tellsScreenReadersTheCondition,
 		"move a stopped guest":        movesAStoppedGuest,
 		"protect a restored guest":    requestsTheOptionsThatItShows,
+		"replica of a stopped guest":  seesTheReplicaOfAStoppedGuest,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -44,6 +44,7 @@ func scenes() map[string]scene {
 		"dialog-restored":    dialogScene(restoredGuest, "guest/shop", "#protect"),
 		"dialog-long-drain":  dialogScene(busyHosts, "host/h1", "#drain"),
 		"dialog-start":       dialogScene(withStaleCopy, "guest/web1", "#start"),
+		"stopped-cluster":    {cluster: withStoppedGuest},
 		"site-cluster":       {cluster: largeSite},
 		"site-hosts":         {largeSite, "", func(x *tab, _ *cluster) { x.click(".hosts summary") }},
 		"outage-cluster":     {cluster: twoOfFiveDown},

@@ -45,8 +45,12 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 	if duration != "" {
 		phase += ", for " + duration
 	}
+	backup := p.Verdict.Replica.Host
+	if wide {
+		backup = p.Backup
+	}
 	rows := [][]string{
-		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", p.Backup}, {"phase", phase},
+		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", backup}, {"phase", phase},
 		{"reason", cmp.Or(down[p.Domain].Why, p.Reason)}, {"generation", fmt.Sprint(p.Generation)},
 	}
 	if !p.Function {

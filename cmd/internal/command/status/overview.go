@@ -87,7 +87,7 @@ func showWarnings(w io.Writer, s apiv1.Status) {
 // guestRow returns the table row of a protected guest.
 func guestRow(p apiv1.ProtectionStatus, wide bool) []string {
 	if !wide {
-		return []string{p.Domain, p.Primary, p.Backup, p.Verdict.Text, string(p.Mode), lasting(p.Verdict)}
+		return []string{p.Domain, p.Primary, p.Verdict.Replica.Host, p.Verdict.Text, string(p.Mode), lasting(p.Verdict)}
 	}
 	pause, dirty, held := "", "", ""
 	if stats := p.Stats; stats != nil && stats.Function != nil {

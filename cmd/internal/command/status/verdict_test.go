@@ -54,6 +54,21 @@ func TestDetailsInAPipeKeepTheirPhase(t *testing.T) {
 	}
 }
 
+// Scripts read the wide forms, whose backup host stays that of the API.
+func TestTerminalShowsTheReplicaOfAStoppedGuest(t *testing.T) {
+	s := commandtest.ThreeHosts(core.Off, "h1", "")
+	s.Protections[0].Spare = core.Spare{Node: "h3", Complete: true}
+	s.Assess()
+	for wide, want := range map[bool]string{false: "h3", true: ""} {
+		var details strings.Builder
+		showDetails(&details, s.Protections[0], s, wide)
+		inDetails := strings.Contains(strings.Join(strings.Fields(details.String()), " "), "backup h3")
+		if got := guestRow(s.Protections[0], wide)[2]; got != want || inDetails == wide {
+			t.Errorf("wide: %t: got the backup host %q and the details %q, want %q", wide, got, &details, want)
+		}
+	}
+}
+
 func TestWarningColumn(t *testing.T) {
 	for want, v := range map[string]apiv1.GuestVerdict{
 		"":            {Condition: apiv1.GuestProtected},

@@ -67,7 +67,7 @@ export function hostView(name) {
   const {tone, text, condition} = n.verdict;
   const guests = guestsOf(known);
   const here = guests.filter((g) => g.at === name);
-  const replicas = guests.filter((g) => g.p.backup === name);
+  const replicas = guests.filter((g) => g.backup === name);
   const death = ((known.status.leader && known.view.deaths) || []).find((d) => d.node === name);
   return [
     h(

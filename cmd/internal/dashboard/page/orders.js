@@ -12,7 +12,7 @@ import {findGuest as find, findHost, known, look} from './store.js';
 const waitEach = 20; // s, for which one request stays open until there is something new
 const patience = 30000; // ms, for which hamgr may not answer while an order is followed
 
-const stampOf = (p) => (p ? [p.generation, p.phase, p.primary, p.backup, p.moving].join(' ') : 'none');
+const stampOf = (p) => (p ? [p.generation, p.phase, p.primary, p.verdict.replica?.host, p.moving].join(' ') : 'none');
 
 // warningOf returns what the API wants the operator to know before an action.
 const warningOf = (action) => action?.warning && h('bdi', null, ours(sentence(action.warning)));
@@ -259,7 +259,7 @@ export function unprotectGuest(name) {
       what: [
         action.warning && h('strong', null, warningOf(action)),
         effect || say`${name} will keep running on ${p.primary}.`,
-        p.backup && say`Its replica on ${p.backup} will be deleted.`,
+        p.verdict.replica && say`Its replica on ${p.verdict.replica.host} will be deleted.`,
         !effect && say`It will stop if ${p.primary} fails.`,
         p.shared_disks &&
           !p.copy_shared &&
@@ -507,7 +507,7 @@ export function drainHost(name) {
     const action = findHost(name)?.actions?.drain;
     if (!action?.possible) return {title, no: whyNot(action)};
     const stay = guestsOf(known).filter((g) => g.at === name && !g.p.phase);
-    const affected = known.status.protections.filter((p) => [p.primary, p.backup].includes(name));
+    const affected = known.status.protections.filter((p) => [p.primary, p.verdict.replica?.host].includes(name));
     return {
       title,
       verb: 'Drain host',

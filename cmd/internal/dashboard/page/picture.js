@@ -25,7 +25,7 @@ let redraw = () => {};
 
 // guestsOf returns the protected guests and the unprotected ones that are running, each with the API's verdict.
 export function guestsOf(known) {
-  const guests = known.status.protections.map((p) => ({name: p.domain, p, at: p.primary, verdict: p.verdict}));
+  const guests = known.status.protections.map((p) => ({name: p.domain, p, at: p.primary, backup: p.verdict.replica?.host, verdict: p.verdict}));
   const there = new Set(guests.map((g) => g.name));
   for (const g of known.guests || []) {
     if (g.running && !g.protected && !there.has(g.domain))
@@ -46,7 +46,7 @@ const groupings = {
   host: ['by host', (g) => [0, 'on ' + plain(g.at)]],
   replica: [
     'by backup host',
-    (g) => [g.p.backup ? 1 : 0, g.p.backup ? 'replica on ' + plain(g.p.backup) : 'no replica'],
+    (g) => [g.backup ? 1 : 0, g.backup ? 'replica on ' + plain(g.backup) : 'no replica'],
   ],
   name: ['by name'],
 };
@@ -79,7 +79,7 @@ function widest(names, size) {
 // that "protected" does not find the unprotected guests.
 function matches(g, text) {
   const {text: shown, degraded, at_risk: atRisk} = g.verdict;
-  const names = `${g.name} ${g.at} ${g.p.backup || ''} ${g.p.mode || ''}`.toLowerCase();
+  const names = `${g.name} ${g.at} ${g.backup || ''} ${g.p.mode || ''}`.toLowerCase();
   const words = `${shown} ${degraded ? 'degraded' : ''} ${atRisk ? 'at risk' : ''}`.split(/[ (),]+/);
   const wanted = text.toLowerCase().split(/\s+/).filter(Boolean);
   return wanted.every((w) => names.includes(w) || words.some((word) => word.startsWith(w)));
@@ -117,21 +117,28 @@ const looks = {
 };
 const lookOf = (g) => looks[g.verdict.condition] || ['runs', 'running', 'Running on '];
 
+// replicaLooks has the class and the text of a replica's box, by its state.
+const replicaLooks = {
+  complete: ['replica', 'replica'],
+  disks: ['replica', 'disks'],
+  syncing: ['filling', 'syncing'],
+  stale: ['alone', 'stale'],
+};
+
 // spoken is what a screen reader says instead of the boxes.
 const spoken = (g) =>
-  h('span', {class: 'unseen'}, lookOf(g)[2], plain(g.at), g.p.backup && `, replica on ${plain(g.p.backup)}`);
+  h('span', {class: 'unseen'}, lookOf(g)[2], plain(g.at), g.backup && `, replica on ${plain(g.backup)}`);
 
 function lanes(g, hosts) {
   const width = 100 / hosts.length;
-  const [from, to] = [hosts.indexOf(g.at), hosts.indexOf(g.p.backup)];
-  const replica =
-    g.p.phase === 'protected' ? ['replica', g.p.mode === 'restart' ? 'disks' : 'replica'] : ['filling', 'syncing'];
+  const [from, to] = [hosts.indexOf(g.at), hosts.indexOf(g.backup)];
+  const state = g.verdict.replica?.state;
   return h(
     'span',
     {class: 'lanes', 'aria-hidden': 'true'},
-    from >= 0 && to >= 0 && wire(from, to, width, g.p.phase !== 'protected' || g.p.moving),
+    from >= 0 && to >= 0 && wire(from, to, width, state === 'syncing' || state === 'stale' || g.p.moving),
     from >= 0 && box(from, width, ...lookOf(g)),
-    to >= 0 && box(to, width, ...replica),
+    to >= 0 && box(to, width, ...replicaLooks[state]),
   );
 }
 
@@ -150,7 +157,7 @@ function row(g, hosts, drawn) {
   const [first, second] = inLines(g.verdict);
   const late = tone === 'good' && !second && delay(g.p);
   const mode = !g.p.function && !second && modes[g.p.mode];
-  const where = g.p.backup ? say`${g.at} → ${g.p.backup}` : say`${g.at}`;
+  const where = g.backup ? say`${g.at} → ${g.backup}` : say`${g.at}`;
   return h(
     'li',
     {class: 'guest ' + tone},
@@ -359,7 +366,7 @@ export function picture(section, known) {
 
 // oneGuest is the picture of a single guest, with the hosts that have to do with it.
 export function oneGuest(g, nodes) {
-  const hosts = [g.at, g.p.backup].flatMap((name) => nodes.filter((n) => n.name === name));
+  const hosts = [g.at, g.backup].flatMap((name) => nodes.filter((n) => n.name === name));
   const names = hosts.map((n) => n.name);
   return h(
     'div',
