@@ -29,6 +29,35 @@ func consentsToADrain(t *testing.T, open opener) {
 	})
 }
 
+func promisesOnlyTheCopiesOfThePlan(t *testing.T, open opener) {
+	for _, k := range []struct {
+		hosts   int
+		replica bool
+		want    string
+	}{
+		{3, true, "old stays off, with its replica on h"},
+		{2, true, "old stays off, and will have no up-to-date replica."},
+		{2, false, "old stays off, and will have no up-to-date replica."},
+	} {
+		c := newCluster(k.hosts).upgraded()
+		c.protect("old", "h1", "h2")
+		c.change("old", stopBesideReplica)
+		if !k.replica {
+			c.change("old", func(p *core.Protection) { p.Spare = core.Spare{} })
+		}
+		x := open(c, desk, "#host/h1")
+		x.click("#drain")
+		x.untilText("dialog .progress", k.want)
+		x.click("#do")
+		x.untilText(".subject .state", "drain")
+		c.do(func() {
+			if got := c.consent.For("old"); got != (core.Harm{Sync: true}) {
+				t.Errorf("%+v: got the consent %+v, want none to a missing replica", k, got)
+			}
+		})
+	}
+}
+
 func acceptsARisk(_ *testing.T, open opener) {
 	c := small()
 	c.other = []apiv1.HostGuest{{Domain: "appliance", Node: "h2", MemoryBytes: gib, Running: true}}

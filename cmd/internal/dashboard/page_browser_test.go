@@ -115,6 +115,7 @@ func TestPage(t *testing.T) {
 		"move a stopped guest":        movesAStoppedGuest,
 		"protect a restored guest":    requestsTheOptionsThatItShows,
 		"replica of a stopped guest":  seesTheReplicaOfAStoppedGuest,
+		"copies after a drain":        promisesOnlyTheCopiesOfThePlan,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

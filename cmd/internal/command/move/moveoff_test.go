@@ -92,7 +92,7 @@ func TestDrainOfStoppedGuests(t *testing.T) {
 
 	replica := []core.GuestPlan{{Domain: "db", From: "h3", To: "h3", Off: true}}
 	n.Answers["POST /v1/plan"] = []any{append(replica, offPlan...), offPlan}
-	n.Want(t, 0, "off h1: web1\nReplicas to rebuild elsewhere: db\ndb will stay on h3 without being started\n"+
+	n.Want(t, 0, "off h1: web1\nReplicas to rebuild elsewhere: db\ndb will stay on h3 without being started, and have no up-to-date replica\n"+
 		"web1 will move to h2 without being started, with its replica on h3\n", "", "drain", "h1", "--dry-run")
 
 	safe := stoppedOn("h2", core.Transfer{}, core.Spare{Node: "h3", Complete: true})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,8 +48,11 @@ func describePlan(p core.GuestPlan) string {
 		text = p.Domain + " will stay on " + p.From
 	}
 
+	if p.Off && p.Backup == "" {
+		return text + " without being started, and have no up-to-date replica"
+	}
 	if p.Off {
-		return strings.TrimSuffix(text+" without being started, with its replica on "+p.Backup, ", with its replica on ")
+		return text + " without being started, with its replica on " + p.Backup
 	}
 	if p.NoReplica != "" {
 		return text + ", and then run without a replica: " + p.NoReplica

@@ -13,7 +13,8 @@ function describe(g) {
     const later = g.reboot ? say`. Once it can leave, it will be rebooted: ${ours(g.reboot)}` : [];
     return {tone: 'warn', harmful, text: [...say`${g.domain} stays on ${g.from}: ${ours(g.stays)}`, ...later]};
   }
-  if (g.off) return {tone: 'good', text: say`${g.domain} stays off, and keeps two copies of its disks.`};
+  if (g.off && g.backup) return {tone: 'good', text: say`${g.domain} stays off, with its replica on ${g.backup}.`};
+  if (g.off) return {tone: 'warn', text: say`${g.domain} stays off, and will have no up-to-date replica.`};
   const reboot = g.reboot ? say`${g.domain} will be rebooted: ${ours(g.reboot)}. ` : [];
   const bound = g.exposure_at_least ? 'at least' : 'about';
   const exposure = g.exposure_s ? ` It will have none for ${bound} ${g.exposure_s} s.` : '';
