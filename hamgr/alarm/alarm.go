@@ -262,7 +262,7 @@ const (
 	// The guest is off, because it failed to start or to come back from a reboot.
 	// Action: Fix the cause, then run `hamgr start GUEST`.
 	StartFailed = "hamgr.guest.start-failed"
-	// The guest is off, and for 2 minutes no other available host has had all of its data.
+	// The guest is off, and for 2 minutes it has not had two complete, usable copies.
 	// Action: hamgr normally copies its disks automatically. If it does not, run `hamgr explain GUEST`.
 	SingleCopy = "hamgr.guest.single-copy"
 	// An operator ran `hamgr alarm test`.

@@ -52,6 +52,9 @@ func (s Status) NextStep(e core.Explanation) string {
 	return next
 }
 
+// OffAdvice says what to do about a guest that is off if its host fails.
+func (s Status) OffAdvice(p core.Protection) string { return core.State{Parts: s.Parts}.OffAdvice(p) }
+
 // risk is a reason why a guest needs attention. The remedy may be empty.
 type risk struct{ what, remedy string }
 

@@ -190,6 +190,24 @@ func TestHostCountsTheReplicaOfAStoppedGuest(t *testing.T) {
 	}
 }
 
+func TestStoppedGuestOnFailedStorageIsDegraded(t *testing.T) {
+	stoppedLongAgo := guestWith(func(p *ProtectionStatus) { p.Since = time.Time{} })
+	for _, c := range []struct{ host, fatal, affects, advice string }{
+		{"h1", "h2", "it affects g", "run hamgr start g"},
+		{"h2", "h1", "it affects the replica of g", "its replica is unusable"},
+	} {
+		s := assessedAfter(inPhase(core.Off), completeReplica, stoppedLongAgo, withPart(c.host, core.StoragePart, core.HealthFailed))
+		g, problems := s.Protections[0], strings.Join(DescribeProblems(s.ProblemsOf("g")), "\n")
+		if g.Verdict.Text != "off (degraded)" || s.Summary.Healthy || !strings.Contains(problems, c.affects) ||
+			!strings.Contains(problems, "g is off, and would not survive a failure of "+c.fatal) {
+			t.Errorf("%s: got %+v and the problems %q", c.host, g.Verdict, problems)
+		}
+		if got := s.OffAdvice(g.Protection); !strings.HasPrefix(got, c.advice) {
+			t.Errorf("%s: got the advice %q, want %q", c.host, got, c.advice)
+		}
+	}
+}
+
 func TestSummary(t *testing.T) {
 	hint := func(s *Status) { s.Problems = []Problem{{Message: "a hint", Advisory: true}} }
 	waits := guestWith(func(p *ProtectionStatus) { p.Waiting = "for h1" })

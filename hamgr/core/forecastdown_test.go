@@ -122,3 +122,42 @@ func TestForecastOfAStoppedGuest(t *testing.T) {
 		wantEqual(t, name+": listed for the host", len(IfHostsDie(s, v)[i].Guests) == 1, c.listed)
 	}
 }
+
+func TestForecastOfAStoppedGuestOnFailedStorage(t *testing.T) {
+	const boot, unusable = "run hamgr start g to boot it on h2", "its replica is unusable, because the storage /srv on h2 has failed"
+	for _, c := range []struct {
+		broken, fails string
+		want          string
+		survives      bool
+	}{
+		{"h1", "h2", "it is off, and the storage /srv on h1 has failed; no other host with its disks would be up", false},
+		{"h1", "h3", "it is off, and the storage /srv on h1 has failed; " + boot, true},
+		{"h1", "h1", "it is off; " + boot, true},
+		{"h2", "h1", "it is off; " + unusable, false},
+		{"h2", "h3", "it is off, and can be started on h1", true},
+		{"h1 h2", "h3", "it is off, and the storage /srv on h1 has failed; " + unusable, false},
+	} {
+		p := Protection{Order: Order{Domain: "g", Mode: Buffer, Disks: true}, Owner: Owner{Primary: "h1", Phase: Off}}
+		p.Spare = Spare{Node: "h2", Complete: true}
+		s := State{
+			Nodes: map[string]Node{}, Managers: map[string]string{}, Protections: map[string]Protection{"g": p},
+			Parts: map[string][]PartRecord{},
+		}
+		v := View{
+			Alive: []string{"h1", "h2", "h3"}, Dead: func(string) (bool, string) { return false, "" },
+			HostSilence: func(string) time.Duration { return 0 },
+		}
+		for _, host := range v.Alive {
+			s.Nodes[host], s.Managers[host] = Node{Name: host}, ""
+		}
+		for host := range strings.FieldsSeq(c.broken) {
+			part := Part{Kind: StoragePart, Name: "/srv", Health: HealthFailed, Guests: []string{"g"}, Replicas: []string{"g"}}
+			s.Parts[host] = []PartRecord{{Part: part}}
+		}
+
+		e, _ := Explain(s, v, "g")
+		if got := e.IfDead[slices.Index(v.Alive, c.fails)]; !strings.Contains(got.Outcome, c.want) || got.Survives != c.survives {
+			t.Errorf("%+v: got %+v", c, got)
+		}
+	}
+}

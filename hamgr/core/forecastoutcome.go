@@ -118,7 +118,8 @@ func describeOutcome(before, after Protection, node string) string {
 	return notAffected
 }
 
-// forStoppedGuest is forGuest for a guest that is off. It survives if a host that is up has all of its writes.
+// forStoppedGuest is forGuest for a guest that is off. It survives if a host that is up has all of its writes, on storage
+// that works.
 func (f forecast) forStoppedGuest(p Protection) Death {
 	hostDown, _ := f.view.Dead(p.Primary) // The view includes the simulated failure.
 	replicaDown := false
@@ -126,17 +127,24 @@ func (f forecast) forStoppedGuest(p Protection) Death {
 		replicaDown, _ = f.view.Dead(p.Spare.Node)
 	}
 
-	d := Death{Node: f.node, Outcome: "it is off", Survives: !hostDown || p.Spare.Complete && !replicaDown}
+	fault, diskFailed := f.before.FailedStorage(p, p.Primary)
+	needsReplica := hostDown || diskFailed
+
+	d := Death{Node: f.node, Outcome: "it is off", Survives: !needsReplica || f.before.SecondCopy(p) != "" && !replicaDown}
 	if hostDown && f.node != p.Primary {
 		d.Outcome += ", and " + p.Primary + " is already down"
+	} else if diskFailed && !hostDown {
+		d.Outcome += ", and " + fault.Describe(p.Primary)
 	}
 	switch {
 	case hostDown && replicaDown:
 		d.Outcome += "; no host with its disks would be up"
+	case diskFailed && replicaDown:
+		d.Outcome += "; no other host with its disks would be up"
 	case f.undecided != "":
 		d.Outcome += "; hamgr could not start it: " + f.undecided
-	case hostDown:
-		d.Outcome += "; " + p.OffAdvice()
+	case needsReplica:
+		d.Outcome += "; " + f.before.OffAdvice(p)
 	default:
 		d.Outcome += ", and can be started on " + p.Primary
 	}

@@ -26,6 +26,16 @@ func (p Protection) OffAdvice() string {
 	return "no other host has its disks"
 }
 
+// OffAdvice is Protection.OffAdvice, but does not recommend a replica whose storage has failed.
+func (s State) OffAdvice(p Protection) string {
+	onReplica := p
+	onReplica.Backup = p.Spare.Node
+	if fault, failed := s.FailedStorage(onReplica, onReplica.Backup); failed {
+		return "its replica is unusable, because " + fault.Describe(onReplica.Backup)
+	}
+	return p.OffAdvice()
+}
+
 // LostDisksAdvice says what to do about a guest whose disks on its primary cannot be used.
 func (p Protection) LostDisksAdvice() string {
 	switch repair := "repair or mount the storage on " + p.Primary; {

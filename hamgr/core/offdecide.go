@@ -12,7 +12,7 @@ func (d *decider) off(p Protection) decision {
 	switch primary := d.host(p.Primary); {
 	case primary.dead:
 		return waitOn(WaitOperator, p.Primary,
-			"waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, p.OffAdvice())
+			"waiting for an operator: it is off, and %s is unreachable; %s", p.Primary, d.state.OffAdvice(p))
 	case (p.Power.Pending() || p.Booted) && d.state.AwaitsFinalWrites(p, d.view.Now):
 		return waitOn(WaitFinalWrites, p.Spare.Node,
 			"waiting for %s to receive its last writes before it starts", p.Spare.Node)

@@ -50,7 +50,7 @@ const (
 	SeedFailed   Kind = "seed-failed"   // a drain or a move waits, because its disks cannot be copied
 	NeedsConsent Kind = "needs-consent" // a drain or a move waits, because it would do more harm than was accepted
 	StartFailed  Kind = "start-failed"  // it is off, because a start or a reboot has failed
-	SingleCopy   Kind = "single-copy"   // it is off, and no other host has all of its data
+	SingleCopy   Kind = "single-copy"   // it is off, and at most one host has all of its data
 	Unreachable  Kind = "unreachable"   // clients cannot reach it
 	PortBlocked  Kind = "port-blocked"  // a spanning tree blocks its bridge port, or that of its replica
 	ClockDrift   Kind = "clock-drift"   // its clock loses time, and no guest agent corrects that

@@ -102,7 +102,8 @@ func waitsForStorage(s core.State, p core.Protection) bool {
 // uses reports whether a guest or its replica is on a part of a host now.
 func uses(p core.Protection, host string, part core.Part) bool {
 	listed := slices.Contains(part.Guests, p.Domain) || slices.Contains(part.Replicas, p.Domain)
-	return (p.Primary == host || p.Backup == host) && (listed || part.Kind == core.StatePart)
+	hasReplica := p.Backup == host || p.Phase == core.Off && p.Spare.Node == host
+	return (p.Primary == host || hasReplica) && (listed || part.Kind == core.StatePart)
 }
 
 // Affects reports whether the problem is about a device that a guest or its replica uses. parts are those of the

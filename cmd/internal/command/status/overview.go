@@ -27,7 +27,7 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	downFirst := func(a, b apiv1.ProtectionStatus) int { return down.Compare(a.Domain, b.Domain) }
 	for _, p := range slices.SortedStableFunc(slices.Values(s.Protections), downFirst) {
 		rows = append(rows, guestRow(p, wide))
-		for _, note := range guestNotes(p) {
+		for _, note := range guestNotes(s.Status, p) {
 			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: note})
 		}
 	}
@@ -102,13 +102,13 @@ func guestRow(p apiv1.ProtectionStatus, wide bool) []string {
 }
 
 // guestNotes returns the remarks about a protected guest that are not problems.
-func guestNotes(p apiv1.ProtectionStatus) (notes []string) {
+func guestNotes(s apiv1.Status, p apiv1.ProtectionStatus) (notes []string) {
 	if p.OutdatedQEMU != "" {
 		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
 	}
 	if p.Phase == core.Off && p.Waiting == "" {
 		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
-			p.Domain, p.Primary, p.OffAdvice()))
+			p.Domain, p.Primary, s.OffAdvice(p.Protection)))
 	}
 	return notes
 }
