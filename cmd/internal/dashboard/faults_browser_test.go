@@ -66,15 +66,27 @@ func cannotDrainTheLastHosts(_ *testing.T, open opener) {
 	x.untilDisabled("drain")
 	x.untilText("#why-drain", "h3")
 
-	// Here only the plan shows that the guest cannot leave.
+	// Here only the plan shows that the guest cannot leave. hamgr drain would also begin, and wait for free memory.
 	c = newCluster(3)
 	c.protect("web1", "h3", "h1")
 	c.fail("h1").free = map[string]uint64{"h2": 0, "h3": 0}
 	x = open(c, desk, "#host/h3")
 	x.click("#drain")
 	x.untilText("dialog .progress", "Nothing can leave h3 now. web1 stays on h3")
-	x.untilDisabled("do")
 	x.lacks("dialog", "will move")
+}
+
+// The API offers the drain of a host that is down, which marks its absence as intended.
+func drainsADeadHost(_ *testing.T, open opener) {
+	c := newCluster(3).upgraded()
+	c.protect("old", "h3", "h2")
+	c.change("old", stopBesideReplica).dead["h3"] = true
+	x := open(c, desk, "#host/h3")
+	x.click("#drain")
+	x.untilText("dialog .progress", "old stays on h3: old is off, and h3 is down")
+	x.until("the drain is offered", `document.querySelector('#do:enabled') !== null`)
+	x.click("#do")
+	x.untilText(".subject .state", "unreachable, drain")
 }
 
 func tellsDrainingFromDrained(_ *testing.T, open opener) {

@@ -116,6 +116,7 @@ func TestPage(t *testing.T) {
 		"protect a restored guest":    requestsTheOptionsThatItShows,
 		"replica of a stopped guest":  seesTheReplicaOfAStoppedGuest,
 		"copies after a drain":        promisesOnlyTheCopiesOfThePlan,
+		"drain a dead host":           drainsADeadHost,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -77,7 +77,7 @@ export function planned(workOf) {
         if (stuck && work.move)
           return [{tone: 'bad', refused: true, text: say`${work.move} cannot move: ${ours(plans[0].stays)}`}];
         const lines = condensed(plans.flatMap((g) => [describe(g), ...brokenRules(g)]));
-        if (stuck) return [{tone: 'bad', refused: true, text: say`Nothing can leave ${work.drain} now.`}, ...lines];
+        if (stuck) return [{tone: 'warn', harmful: true, text: say`Nothing can leave ${work.drain} now.`}, ...lines];
         return work.drain ? [...overview(plans, work.drain), ...lines] : lines;
       } catch (e) {
         return unplanned(e);
