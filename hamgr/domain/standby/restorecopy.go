@@ -45,8 +45,14 @@ func RestoredCopy(from definition.FromBackup, name string) (to definition.FromBa
 
 	removed = detachSharedDisks(t, from.Targets)
 	devices := t.SelectElement("devices").NotNil().ChildElements()
+	reachable := slices.DeleteFunc(t.Devices("graphics"), func(e *etree.Element) bool {
+		return e.FindElement("listen[@type='none']") != nil
+	})
 	if err := isolate(t); err != nil {
 		return to, nil, err
+	}
+	for _, display := range reachable {
+		listenOnSocket(display)
 	}
 	for _, e := range devices {
 		switch {
@@ -58,6 +64,13 @@ func RestoredCopy(from definition.FromBackup, name string) (to definition.FromBa
 	}
 	to.XML = t.String()
 	return to, removed, nil
+}
+
+// listenOnSocket lets libvirt create a private Unix socket for an isolated display, which virt-manager can reach over SSH.
+func listenOnSocket(display *etree.Element) {
+	display.SelectElement("listen").NotNil().CreateAttr("type", "socket")
+	display.RemoveAttr("defaultMode") // SPICE cannot require TLS without a port for it.
+	removeAll(display, "channel")
 }
 
 // detachSharedDisks removes the disks and media that are not restored, unless they are read-only files.

@@ -63,3 +63,19 @@ func TestRestoredCopySharesNothing(t *testing.T) {
 		t.Error("got no error for a damaged definition")
 	}
 }
+
+func TestDisplayOfARestoredCopyIsNoMoreOpen(t *testing.T) {
+	const socket, none = `<listen type="socket"/>`, `<listen type="none"/>`
+	for _, c := range [][2]string{
+		{`<graphics type="vnc" port="5901" passwd="p"/>`, `<graphics type="vnc" passwd="p">` + socket},
+		{`<graphics type="vnc"><listen type="socket" socket="/own"/></graphics>`, `<graphics type="vnc">` + socket},
+		{`<graphics type="spice" defaultMode="secure"><channel mode="secure"/></graphics>`, `<graphics type="spice">` + socket},
+		{`<graphics type="spice">` + none + `</graphics>`, `<graphics type="spice">` + none},
+		{`<graphics type="egl-headless"/>`, `<graphics type="egl-headless"/>`},
+	} {
+		to, _, err := RestoredCopy(definition.FromBackup{XML: "<domain><devices>" + c[0] + "</devices></domain>"}, "b")
+		if err != nil || !strings.Contains(to.XML, c[1]) {
+			t.Errorf("got %s and %v, want %s", to.XML, err, c[1])
+		}
+	}
+}

@@ -111,6 +111,19 @@ func TestRestoreBesideTheGuest(t *testing.T) {
 	h.want(1, restoreWeb1+" --name other", "cannot be isolated")
 }
 
+// A guest without a serial console, such as Windows, can be tested only through its display.
+func TestRestoredCopyHasAReachableDisplay(t *testing.T) {
+	h := newRestoreHost(t)
+	h.devices = "<graphics type='vnc' port='5901' listen='0.0.0.0'/>"
+	h.want(0, "backup web1 DIR")
+	h.want(0, restoreWeb1+" --name trial")
+	xml, err := h.libvirt.PersistentDefinition(t.Context(), "trial")
+	check.Must(t, err)
+	if !strings.Contains(xml, "<listen type='socket'/>") || strings.Contains(xml, "0.0.0.0") {
+		t.Errorf("got %s, want a display that listens only on a socket of its own", xml)
+	}
+}
+
 func TestRestoreKeepsAutostartAndOptions(t *testing.T) {
 	h := newRestoreHost(t)
 	h.want(4, restoreWeb1, "still protected")
