@@ -164,20 +164,23 @@ func (o *offerer) starts(p core.Protection, rule func(core.Protection, bool) (bo
 }
 
 func (o *offerer) unprotect(p core.Protection, wait core.Wait) *Action {
-	var a Action
 	rules := o.Rules
 	if wait.Code == core.WaitNotDeclaredDead {
 		rules.Dead = func(string) (bool, string) { return false, "" }
 	}
 	err := rules.Unprotect(p, func() bool { return true })
-	switch {
-	case p.Phase == core.Recovering:
+	if p.Phase == core.Recovering {
 		err = Failure(CodeConflict, "unprotect it when it does", "%s does not run on %s yet", p.Domain, p.Primary)
-	case p.Phase == core.Lost && p.Former != "":
-		a.Warning = fmt.Sprintf("the copy of %s on %s will continue, without any writes made on %s",
-			p.Domain, p.Former, p.Primary)
 	}
-	return o.offer(a, err)
+	return o.offer(Action{Warning: UnprotectWarning(p)}, err)
+}
+
+// UnprotectWarning says which writes a guest loses when its protection p ends, or returns "".
+func UnprotectWarning(p core.Protection) string {
+	if p.Phase != core.Lost || p.Former == "" {
+		return ""
+	}
+	return fmt.Sprintf("the copy of %s on %s will continue, without any writes made on %s", p.Domain, p.Former, p.Primary)
 }
 
 func (o *offerer) forHost(n NodeStatus) (a HostActions) {

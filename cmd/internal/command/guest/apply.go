@@ -91,6 +91,12 @@ func (a *app) planApply(cmd *cobra.Command, path string, prune bool) ([]guestfil
 	if err != nil {
 		return nil, nil, apiv1.Failure(apiv1.CodeBadRequest, "nothing was changed", "%s: %v", path, err)
 	}
+	for _, step := range steps {
+		if step.Action == guestfile.Unprotect {
+			p, _ := s.Guest(step.Guest) // The step comes from this status.
+			a.warnOfLostWrites(p.Protection)
+		}
+	}
 	return steps, others, nil
 }
 

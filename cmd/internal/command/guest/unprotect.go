@@ -64,8 +64,12 @@ func (a *app) checkAllProtected(ctx context.Context, guests []string) error {
 }
 
 func (a *app) unprotectOne(cmd *cobra.Command, guest string, force bool, move apiv1.DiskMoveRequest) error {
-	// The replica of a lost guest may be its last copy. The lookup is skipped if there would be no prompt.
-	if force || (command.Interactive(cmd) && a.isLost(cmd.Context(), guest)) {
+	var before apiv1.ProtectionStatus
+	if command.Interactive(cmd) { // The lookup is skipped if there would be no prompt.
+		before, _ = a.GuestStatus(cmd.Context(), guest) // The request itself reports any error.
+	}
+	warned := a.warnOfLostWrites(before.Protection)
+	if force || before.Phase == core.Lost { // The replica of a lost guest may be its last copy.
 		err := command.Confirm(cmd, "The replica of %s will be deleted. It may be the only copy.", guest)
 		if err != nil {
 			return err
@@ -83,6 +87,9 @@ func (a *app) unprotectOne(cmd *cobra.Command, guest string, force bool, move ap
 		return err
 	}
 	p.Domain = guest
+	if !warned {
+		a.warnOfLostWrites(p)
+	}
 	var moved apiv1.DiskMove
 	if move.Dir != "" {
 		if moved, err = a.moveDisks(cmd.Context(), p.Domain, move); err != nil {
@@ -166,9 +173,13 @@ func (a *app) showMerge(ctx context.Context, w io.Writer, p core.Protection) {
 		"on the images. hamgr status shows a warning in that case.")
 }
 
-func (a *app) isLost(ctx context.Context, name string) bool {
-	p, err := a.GuestStatus(ctx, name)
-	return err == nil && p.Phase == core.Lost
+// warnOfLostWrites prints the warning about the end of a protection, and reports whether there is one.
+func (a *app) warnOfLostWrites(p core.Protection) bool {
+	warning := apiv1.UnprotectWarning(p)
+	if warning != "" {
+		a.Warnf("%s", warning)
+	}
+	return warning != ""
 }
 
 // showDisksInDiskDir lists the guest's disks in disk_dir. It prints nothing if the host does not respond in time.

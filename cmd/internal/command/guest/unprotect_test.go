@@ -2,6 +2,8 @@ package guest
 
 import (
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -73,6 +75,42 @@ func TestUnprotectOfSeveralGuestsNeedsAllTheirNames(t *testing.T) {
 	}
 }
 
+// unprotectInTerminal returns the exit code and the prompts, with single spaces between their words.
+func unprotectInTerminal(t *testing.T, args, typed string) (int, string) {
+	person, tty, err := pty.Open()
+	check.Must(t, err)
+	defer person.Close()
+	_, err = io.WriteString(person, typed)
+	check.Must(t, err)
+
+	a := &command.App{Out: io.Discard, ErrOut: tty}
+	root := a.Root(AllCommands)
+	root.SetIn(tty)
+	code := a.Run(t.Context(), root, strings.Fields("unprotect "+args))
+	tty.Close()
+	shown, _ := io.ReadAll(person) // It ends with an error, because tty is closed.
+	return code, strings.Join(strings.Fields(string(shown)), " ")
+}
+
+func TestUnprotectShowsTheWarningOfItsAction(t *testing.T) {
+	s := commandtest.Protection(core.Lost, 1, func(p *apiv1.ProtectionStatus) { p.Backup, p.Former = "", "h2" })
+	s.Assess()
+	want := s.Protections[0].Actions.Unprotect.Warning
+	n := newNode(t)
+	n.Answers["GET /v1/status"], n.Answers["DELETE /v1/protections/web1"] = []any{s}, []any{s.Protections[0].Protection}
+	for _, flags := range []string{"", "--force", "--yes"} {
+		_, shown := unprotectInTerminal(t, "web1 "+flags+" --url "+n.URL, "y\n")
+		if before, _, _ := strings.Cut(shown, "Continue?"); !strings.Contains(before, want) || strings.Count(shown, want) != 1 {
+			t.Errorf("%q: got %q, want %q once, before any question", flags, shown, want)
+		}
+	}
+
+	n.Answers[planCheck] = []any{struct{}{}}
+	file := filepath.Join(t.TempDir(), "guests.yaml")
+	check.Must(t, os.WriteFile(file, []byte("guests: {}"), 0o600))
+	n.Want(t, 0, "", want, "apply", file, "--prune", "--dry-run")
+}
+
 func TestUnprotectAsksBeforeItDeletesWhatMayBeTheOnlyCopy(t *testing.T) {
 	for _, c := range []struct {
 		line, typed    string
@@ -87,19 +125,8 @@ func TestUnprotectAsksBeforeItDeletesWhatMayBeTheOnlyCopy(t *testing.T) {
 		n := newNode(t)
 		n.Answers["GET /v1/status"] = []any{commandtest.Protection(c.phase, 1, nil)}
 		n.Answers["DELETE /v1/protections/web1"] = []any{map[string]any{"domain": "web1"}}
-		person, tty, err := pty.Open()
-		check.Must(t, err)
-		_, err = io.WriteString(person, c.typed)
-		check.Must(t, err)
-
-		a := &command.App{Out: io.Discard, ErrOut: tty}
-		root := a.Root(AllCommands)
-		root.SetIn(tty)
-		code := a.Run(t.Context(), root, strings.Fields("unprotect "+c.line+" --url "+n.URL))
-		tty.Close()
-		shown, _ := io.ReadAll(person) // It ends with an error, because tty is closed.
-		person.Close()
-		asked := strings.Contains(string(shown), "may be the only copy")
+		code, shown := unprotectInTerminal(t, c.line+" --url "+n.URL, c.typed)
+		asked := strings.Contains(shown, "may be the only copy")
 		if asked != c.asks || (code == 0) != c.proceeds || (n.Count("DELETE") > 0) != c.proceeds {
 			t.Errorf("%+v: got exit code %d, %q and the requests %q", c, code, shown, n.Asked)
 		}
