@@ -11,7 +11,7 @@ import yaml
 
 TASKS = pathlib.Path(__file__).resolve().parents[1] / "roles/hamgr/tasks"
 STUB = """#!/bin/sh
-[ "$1" = node ] && { printf %s "$NODES"; exit; }
+[ "$1" = node ] && { printf %s "$NODES"; exit "${NODES_RC:-0}"; }
 printf %s "$OUT"; printf %s "$ERR" >&2; exit "$RC"
 """
 
@@ -22,13 +22,15 @@ def nodes(*managers):
 
 ADD = "managers.yml", "Add managers"
 RELOAD = "restart.yml", "Reload the configuration"
+NO_LIST = {"NODES": '{"error": {"code": "unreachable"}}', "NODES_RC": 5}
 
 # Each case has a task, the stub's responses, and whether the task fails.
 CASES = {
     "added": (ADD, {"RC": 0, "OUT": "a table"}, False),
     "added by another": (ADD, {"RC": 4, "ERR": "reworded", "NODES": nodes("h1", "h2", "h3")}, False),
     "not added": (ADD, {"RC": 4, "NODES": nodes("h1", "h2")}, True),
-    "no daemon": (ADD, {"RC": 5}, True),
+    "no daemon": (ADD, {"RC": 5, **NO_LIST}, True),
+    "no older daemon": (ADD, {"RC": 5, "NODES_RC": 5}, True),
     "reloaded": (RELOAD, {"RC": 0, "OUT": '{"applied": [], "need_restart": []}'}, False),
     "invalid file": (RELOAD, {"RC": 1, "ERR": "reworded", "OUT": '{"error": {"detail": "invalid-config"}}'}, True),
     "another failure": (RELOAD, {"RC": 1, "OUT": '{"error": {"code": "failed"}}'}, False),
@@ -36,9 +38,27 @@ CASES = {
 }
 
 
+# Each case has the registered result of hamgr node list, and the number of nodes that are called h1.
+MEMBERS = [
+    ({"rc": 0, "stdout": nodes()}, 1),
+    ({"rc": 5, "stdout": NO_LIST["NODES"]}, 0),
+    ({"rc": 5, "stdout": ""}, 0),
+    ({"skipped": True}, 0),
+]
+
+
+def find(file, name):
+    return next(t for t in yaml.safe_load((TASKS / file).read_text()) if t["name"] == name)
+
+
 def tasks(stub_dir):
+    taken = find("check.yml", "Reject an invalid inventory")["vars"]["hamgr_taken"]
+    for members, count in MEMBERS:
+        variables = {"hamgr_taken": taken, "hamgr_members": members, "hamgr_self": {"name": "h1"}}
+        yield {"ansible.builtin.assert": {"that": f"hamgr_taken | length == {count}"}, "vars": variables}
+
     for case, ((file, name), responses, fails) in CASES.items():
-        task = next(t for t in yaml.safe_load((TASKS / file).read_text()) if t["name"] == name)
+        task = find(file, name)
         task.update(name=case, ignore_errors=True, environment={"PATH": f"{stub_dir}:/usr/bin:/bin", **responses})
         if "until" in task:
             task.update(retries=1, delay=0)

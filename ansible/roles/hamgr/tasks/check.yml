@@ -64,7 +64,7 @@
     hamgr_all: "{{ ansible_play_hosts | map('extract', hostvars, 'hamgr_self') | list }}"
     hamgr_same_host: "{{ hamgr_all | selectattr('addr', 'in', hamgr_self.addrs) | map(attribute='host') | list }}"
     hamgr_same_name: "{{ hamgr_all | selectattr('name', 'equalto', hamgr_self.name) | map(attribute='host') | list }}"
-    hamgr_taken: "{{ (hamgr_members.stdout | default('[]', true) | from_json) | selectattr('name', 'equalto', hamgr_self.name) | list }}"
+    hamgr_taken: "{{ (hamgr_members.stdout if hamgr_members.rc | default(1) == 0 else '[]') | from_json | selectattr('name', 'equalto', hamgr_self.name) | list }}"
     hamgr_mistake: >-
       {% if hamgr_configuration is not mapping %}
       hamgr_settings must be a mapping, such as {"sync_mib_per_s": 400}

@@ -10,7 +10,8 @@
 # Keeps the number odd, because an even number tolerates no additional failure. A witness may add managers concurrently,
 # so a failure counts only if the host is still no manager afterwards.
 - name: Add managers
-  ansible.builtin.shell: "hamgr manager add {{ item | quote }} || { hamgr node list -o json; exit 1; }"
+  ansible.builtin.shell: >-
+    hamgr manager add {{ item | quote }} || { nodes=$(hamgr node list -o json) && printf %s "$nodes"; exit 1; }
   loop: "{{ hamgr_others[: [hamgr_missing | int, 0] | max] }}"
   register: hamgr_added
   until: >-
