@@ -4838,6 +4838,8 @@ components:
             - "null"
         guests:
           type: integer
+        guests_unknown:
+          type: boolean
         left:
           items:
             type: string

@@ -36,6 +36,8 @@ type HostVerdict struct {
 	Replicas  int           `json:"replicas"`
 	Left      []string      `json:"left,omitempty"`   // what a drain has not moved yet
 	Faults    []string      `json:"faults,omitempty"` // its faulty parts
+
+	GuestsUnknown bool `json:"guests_unknown,omitempty"` // it cannot be asked for its unprotected guests
 }
 
 // ofState has the verdict for each NodeStatus.State that is a fault.
@@ -71,6 +73,7 @@ func (s *Status) AssessHosts() {
 		n := &s.Nodes[i]
 		v := s.judgeHost(*n)
 		v.Guests, v.Replicas = guests[n.Name], replicas[n.Name]
+		v.GuestsUnknown = v.Down && !n.Witness
 		v.Why, v.Next = reasons[n.Name].why, reasons[n.Name].next
 		n.Verdict = v
 	}

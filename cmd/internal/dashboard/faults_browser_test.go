@@ -127,6 +127,19 @@ func keepsTheUnprotectedGuestOfADeadHost(_ *testing.T, open opener) {
 	x.untilText(".rows li:first-child", "build may be down (unprotected)")
 }
 
+// A node remembers only the guests that it has listed itself, and an operator often opens the dashboard after the alarm.
+func knowsThatGuestsOfADeadHostAreUnknown(_ *testing.T, open opener) {
+	c := small()
+	c.dead["h2"] = true
+	x := open(c.settle(), desk, "")
+	x.untilText("#picture", "The unprotected guests of h2 are unknown")
+	x.run(`location.hash = 'host/h2'`)
+	x.untilText(".card", "No known guests The unprotected guests of h2 are unknown")
+	x.run(`location.hash = 'host/h1'`)
+	x.untilText("h1", "h1")
+	x.lacks("main", "are unknown")
+}
+
 func cancelsAnIgnoredRequest(t *testing.T, open opener) {
 	c := small()
 	c.ignoresACPI = true

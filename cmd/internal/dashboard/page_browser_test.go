@@ -117,6 +117,7 @@ func TestPage(t *testing.T) {
 		"replica of a stopped guest":  seesTheReplicaOfAStoppedGuest,
 		"copies after a drain":        promisesOnlyTheCopiesOfThePlan,
 		"drain a dead host":           drainsADeadHost,
+		"unknown guests of a host":    knowsThatGuestsOfADeadHostAreUnknown,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/problem"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
@@ -56,6 +57,22 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 
 	for _, n := range append(apiv1.GroupProblems(notes), clusterNotes(s.Status)...) {
 		fmt.Fprintln(w, command.SingleLine(n))
+	}
+	if s.Guests != nil {
+		showUnlistedHosts(w, s.Nodes)
+	}
+}
+
+// showUnlistedHosts names the hosts whose unprotected guests hamgr status --all lacks.
+func showUnlistedHosts(w io.Writer, nodes []apiv1.NodeStatus) {
+	var hosts []string
+	for _, n := range nodes {
+		if n.Verdict.GuestsUnknown {
+			hosts = append(hosts, n.Name)
+		}
+	}
+	if len(hosts) > 0 {
+		fmt.Fprintf(w, "the unprotected guests of %s are unknown, and may be down\n", problem.JoinNames(hosts))
 	}
 }
 

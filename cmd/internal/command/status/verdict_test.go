@@ -21,6 +21,17 @@ func TestStatusTellsDrainingFromDrained(t *testing.T) {
 	}
 }
 
+func TestStatusSaysWhoseUnprotectedGuestsAreUnknown(t *testing.T) {
+	n, s := newNode(t), commandtest.ThreeHosts(core.Protected, "h1", "h2")
+	n.Answers["GET /v1/status"], n.Answers["GET /v1/guests"] = []any{&s}, []any{[]apiv1.HostGuest{}}
+	wantOutput(t, n, "status --all", "GUEST", "are unknown")
+	s.Nodes[1].State, s.Nodes[2].State = "silent", "process-down"
+	wantOutput(t, n, "status", ".*", "are unknown")
+	wantOutput(t, n, "status --all", ".*\nthe unprotected guests of h2, h3 are unknown")
+	s.Nodes[2].Witness = true
+	wantOutput(t, n, "status --all", ".*\nthe unprotected guests of h2 are unknown")
+}
+
 func TestDetailsShowAPendingRequest(t *testing.T) {
 	n, s := newNode(t), commandtest.ThreeHosts(core.Protected, "h1", "h2")
 	n.Answers["GET /v1/status"] = []any{&s}

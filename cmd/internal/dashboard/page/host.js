@@ -7,7 +7,7 @@ import {actionBar} from './actions.js';
 import {drainHost, undrainHost} from './orders.js';
 import {eventList} from './events.js';
 import {fateList, summary} from './deaths.js';
-import {guestsOf} from './picture.js';
+import {guestsOf, unknownGuests} from './picture.js';
 import {eventsQuestion, findHost, known, question} from './store.js';
 import {toGuest} from './routes.js';
 
@@ -67,6 +67,7 @@ export function hostView(name) {
   const {tone, text, condition} = n.verdict;
   const guests = guestsOf(known);
   const here = guests.filter((g) => g.at === name);
+  const noun = n.verdict.guests_unknown ? 'known guest' : 'guest';
   const replicas = guests.filter((g) => g.backup === name);
   const death = ((known.status.leader && known.view.deaths) || []).find((d) => d.node === name);
   return [
@@ -107,8 +108,9 @@ export function hostView(name) {
           h(
             'section',
             {class: 'card'},
-            h('h2', null, here.length === 0 ? 'No guests' : many(here.length, 'guest')),
+            h('h2', null, here.length === 0 ? `No ${noun}s` : many(here.length, noun)),
             names(here),
+            unknownGuests([n]),
           ),
           h(
             'section',

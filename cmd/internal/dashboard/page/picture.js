@@ -34,6 +34,13 @@ export function guestsOf(known) {
   return guests;
 }
 
+// unknownGuests names the hosts whose unprotected guests are missing from guestsOf, or are only the last known ones.
+export function unknownGuests(nodes) {
+  const hosts = nodes.filter((n) => n.verdict.guests_unknown).map((n) => n.name);
+  const names = some(hosts, (name) => h('bdi', null, name));
+  return hosts.length > 0 && h('p', {class: 'none'}, 'The unprotected guests of ', names, ' are unknown, and may be down.');
+}
+
 // isSmall says that all guests fit on a screen, more or less.
 export const isSmall = (known) =>
   known.status.protections.length + (known.guests || []).filter((g) => g.running && !g.protected).length <= few;
@@ -289,6 +296,7 @@ export function picture(section, known) {
   if (nodes.length === 0) return patch(section, h('p', {class: 'none'}, 'No hosts yet.'));
   const names = shortNames(nodes);
   const guests = guestsOf(known);
+  const unknown = unknownGuests(nodes);
   const large = isSmall(known);
   choice.by ||= large ? 'name' : 'state';
   const found = guests.filter((g) => matches(g, choice.text));
@@ -307,6 +315,7 @@ export function picture(section, known) {
   patch(
     section,
     h('h2', {class: 'unseen'}, 'Hosts and guests'),
+    unknown,
     !large && tools(guests.length, found.length),
     h(
       'div',
@@ -331,7 +340,7 @@ export function picture(section, known) {
       fold ? folded(nodes, heads(nodes, names, guests)) : heads(nodes, names, guests),
       list,
     ),
-    guests.length === 0 && h('p', {class: 'none'}, 'No guests.'),
+    guests.length === 0 && !unknown && h('p', {class: 'none'}, 'No guests.'),
     witnesses.map((n) =>
       h(
         'p',
