@@ -41,6 +41,11 @@ func (j *backupJob) checkCluster(ctx context.Context, guest *definition.FromBack
 			"the cluster could not be asked about the guest; make sure that it does not run on another host")
 	}
 	hadAutostart := guest.Autostart != nil && *guest.Autostart
+	for _, n := range status.Nodes {
+		if hadAutostart && n.Verdict.GuestsUnknown { // The guest may well have been there.
+			guests = append(guests, apiv1.HostGuest{Domain: guest.Name, UUID: guest.UUID, Node: n.Name})
+		}
+	}
 	for _, g := range guests {
 		switch {
 		case g.UUID != guest.UUID:

@@ -316,3 +316,23 @@ func TestRollbackLeavesTheOptionsToTheCluster(t *testing.T) {
 		t.Errorf("got the options %+v and %q, want a restore without options, and a failed start", got, &out)
 	}
 }
+
+// GET /v1/guests omits the guests of a host that is down, and reports no error.
+func TestRestoreWhileThePreviousHostIsDown(t *testing.T) {
+	for state, guests := range map[string][]apiv1.HostGuest{
+		"alive":  {{Domain: "web1", UUID: snapshotUUID, Node: "h2", Autostart: new(true)}},
+		"silent": {},
+	} {
+		t.Run(state, func(t *testing.T) {
+			h := newRestoreHost(t)
+			h.status.Protections, h.guests = nil, guests
+			h.status.Nodes = []apiv1.NodeStatus{
+				{Node: core.Node{Name: "h1"}, State: "alive"}, {Node: core.Node{Name: "h2"}, State: state},
+			}
+			h.status.Assess()
+			if out := h.want(0, restoreWeb1+" --yes"); h.autostart("web1") || !strings.Contains(out, "left off, because h2 could") {
+				t.Errorf("got the autostart %t and %q, want it left off", h.autostart("web1"), out)
+			}
+		})
+	}
+}
