@@ -79,3 +79,12 @@ func TestRulesGetOnlyThePartsThatCanMatter(t *testing.T) {
 		t.Errorf("got %q, want %q, and the status unchanged", got, want)
 	}
 }
+
+func TestStartFromAReplicaOnFailedStorageWarns(t *testing.T) {
+	for health, want := range map[core.Health]bool{core.HealthSlow: false, core.HealthFailed: true} {
+		s := assessedAfter(inPhase(core.Off), completeReplica, hostIn(1, "silent"), withPart("h2", core.StoragePart, health))
+		if start := s.Protections[0].Actions.Start; !start.Possible || strings.Contains(start.Warning, "may fail") != want {
+			t.Errorf("%s: got %+v, want a warning about the storage: %t", health, *start, want)
+		}
+	}
+}

@@ -148,6 +148,9 @@ func (o *offerer) starts(p core.Protection, rule func(core.Protection, bool) (bo
 		a.Host = p.Spare.Node
 		a.Warning = fmt.Sprintf("%s, so %s will boot on %s. Make sure that it is not running on %s",
 			why, p.Domain, a.Host, p.Primary)
+		if p.Phase == core.Off && o.State.HealthyCopy(p) == "" {
+			a.Warning += ". The boot may fail: " + o.State.OffAdvice(p)
+		}
 	default:
 		a.Host = p.Spare.Node
 	}

@@ -116,7 +116,7 @@ func (r Rules) StartOff(p core.Protection, loseNewer bool) (fromReplica bool, _ 
 			"start hamgr on "+p.Primary+", or run virsh start "+shell.Arg(p.Domain)+" there",
 			"%s is off on %s, which is up: %s", p.Domain, p.Primary, why)
 	case p.Spare.Node == "" || stale && !loseNewer:
-		return false, Failure(CodeConflict, p.OffAdvice(),
+		return false, Failure(CodeConflict, r.State.OffAdvice(p),
 			"%s is off, and its newest disks are on %s: %s", p.Domain, p.Primary, why)
 	}
 	return true, r.BootReplica(p, "replica")
