@@ -47,8 +47,11 @@ type fingerprint struct {
 	Run     string           `json:"run,omitempty"` // the virt.Run that was using the image
 	// Missed means that the image has been seen missing since, and has not come back with the same Content.
 	Missed bool `json:"missed,omitempty"`
+	// Damaged means that the image has been seen overwritten or cut short while the guest was off. After its start, the
+	// guest's own writes look the same.
+	Damaged bool `json:"damaged,omitempty"`
 	// Templates describes the image's backing files by path, if the guest is off.
-	Templates map[string]content `json:"templates,omitempty"`
+	Templates map[string]fingerprint `json:"templates,omitempty"`
 }
 
 // dataLoss counts the blocks of a fingerprint that an image no longer has.
@@ -63,10 +66,6 @@ type dataLoss struct {
 func (l dataLoss) serious() bool {
 	return l.erased > l.of/2 || l.otherFile && (l.missed || l.changed > l.of/16)
 }
-
-// overwritten reports whether most of an image has changed, which no edit explains while its guest is off. An image with
-// only a few blocks consists of its format's own tables, and those change when it grows.
-func (l dataLoss) overwritten() bool { return l.of >= fingerprintBlocks/2 && l.changed > l.of/2 }
 
 // readImage calls read with an image that is open without readahead.
 func readImage[T any](path string, read func(*os.File) (T, error)) (result T, err error) {
@@ -153,6 +152,16 @@ func (p fingerprint) isOfOtherFile() bool {
 	return storageid.Resolve(context.Background(), p.Of).State != storageid.Present
 }
 
+// showsDamage reports whether the image of a guest that has been off since the fingerprint was cut short or mostly
+// overwritten. An image with only a few blocks consists of its format's own tables, and those change when it grows.
+func (p fingerprint) showsDamage(now fs.FileInfo, loss dataLoss) bool {
+	cut := false
+	for offset := range p.Sums {
+		cut = cut || now.Size() <= offset && offset < p.Content.Size
+	}
+	return p.Content.Final && (cut || loss.of >= fingerprintBlocks/2 && loss.changed > loss.of/2)
+}
+
 // compare returns what the image at the fingerprint's path has lost.
 func (p fingerprint) compare() (dataLoss, error) {
 	otherFile := p.isOfOtherFile()
@@ -183,13 +192,14 @@ func (c comparison) followData(path string) (next fingerprint, lost bool) {
 	if errors.Is(err, fs.ErrNotExist) {
 		last.Missed = last.Missed || storageid.Resolve(ctx, last.Of).State == storageid.Gone
 	} else if err == nil && last.Content.matches(info) {
-		last.Missed = false
+		last.Missed, last.Damaged = false, false
 	}
 
 	switch started := running && c.run.ID != last.Run; {
 	case started && len(last.Sums) > 0 && !c.run.Migrated:
 		loss, unread := storageid.Once(ctx, storageid.WorkPatience, "read "+path, last.compare)
-		last, lost = fingerprint{}, unread != nil || loss.serious()
+		lost = unread != nil || loss.serious() || last.Damaged || checkTemplates(ctx, path, last.Templates) != nil
+		last = fingerprint{}
 	case started, last.Taken == 0:
 	case running:
 		taken := time.Unix(0, last.Taken)
@@ -200,9 +210,13 @@ func (c comparison) followData(path string) (next fingerprint, lost bool) {
 		return last, false
 	default:
 		loss, unread := storageid.Call(ctx, "the data of "+path, last.compare)
+		if unread != nil {
+			return last, false
+		}
+		last.Damaged = last.showsDamage(info, loss)
 		// Following the changes would hide an image that is erased slowly.
-		if unread != nil || loss.serious() || last.Content.Final && loss.changed > 0 {
-			return last, unread == nil && loss.serious()
+		if loss.serious() || last.Content.Final && loss.changed > 0 {
+			return last, loss.serious() || last.Damaged
 		}
 	}
 

@@ -86,6 +86,7 @@ func TestImageThatHasLostTheGuestsDataCountsAsReplaced(t *testing.T) {
 	} {
 		for _, seenWhileOff := range []bool{false, true} {
 			t.Run(script, func(t *testing.T) {
+				want := want || seenWhileOff && script == overwrite+"disk" // Otherwise, the guest may have done that.
 				g, path := guestWithData(t)
 				runBeside(t, path, script)
 				for n := 0; seenWhileOff && n < 2; n++ {

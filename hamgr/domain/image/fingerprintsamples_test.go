@@ -69,7 +69,7 @@ func TestUnreadableImageDoesNotCountAsEmpty(t *testing.T) {
 
 func TestFingerprintStaysUnlessTheGuestsDataWasRead(t *testing.T) {
 	for _, script := range []string{
-		"true", "rm disk; mkdir disk", "rm disk; ln -s disk disk", "dd if=/dev/urandom of=disk conv=notrunc bs=1M seek=20 count=1",
+		"true", "rm disk; mkdir disk", "rm disk; ln -s disk disk", "dd if=/dev/urandom of=disk conv=notrunc bs=128K seek=160 count=1",
 	} {
 		t.Run(script, func(t *testing.T) {
 			g, path := guestWithData(t)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -14,14 +15,13 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/storageid"
-	"github.com/hamgr/hamgr/storage"
 )
 
 // The images of a guest that is off are copied without a boot, which would show that they are damaged. The copy then takes
 // the place of the replica. This file checks the images first. Unlike CheckNewest, it always reads them, because the
 // times of a block device do not show every change.
 
-var errTemplateChanged = errors.New("has changed since the guest's shutdown")
+var errTemplateChanged = errors.New("it has changed since the guest's shutdown")
 
 // CheckIntact returns an error unless the images of a guest that is off are known to have the guest's data.
 // Errors: virt.ErrNoDomain.
@@ -73,7 +73,7 @@ func findDamage(ctx context.Context, h *virt.Host, name string) (map[string]erro
 
 	damage, defined := map[string]error{}, slices.Collect(maps.Values(c.defined))
 	for target, image := range c.record.Disks {
-		isNewest := func(i Image) bool { return SameImage(i.Path, image.Path) }
+		isNewest := func(i Image) bool { return i.Path == image.Path || isSameFile(ctx, i.Path, image.Path) }
 		if !filepath.IsAbs(image.Path) || !slices.ContainsFunc(defined, isNewest) {
 			continue
 		}
@@ -82,6 +82,12 @@ func findDamage(ctx context.Context, h *virt.Host, name string) (map[string]erro
 		}
 	}
 	return damage, nil
+}
+
+func isSameFile(ctx context.Context, a, b string) bool {
+	first, firstErr := statImage(ctx, a)
+	second, secondErr := statImage(ctx, b)
+	return firstErr == nil && secondErr == nil && os.SameFile(first, second)
 }
 
 // checkImage lets an image pass if it is gone, because nothing can be copied from it.
@@ -99,15 +105,14 @@ func (c comparison) checkImage(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	cut := info.Size() < last.Content.Size && info.Size() <= slices.Max(slices.Collect(maps.Keys(last.Sums)))
-	if loss.serious() || last.Content.Final && (cut || loss.overwritten()) {
+	if loss.serious() || last.showsDamage(info, loss) {
 		return errDataLost
 	}
 	return checkTemplates(ctx, path, last.Templates)
 }
 
 // checkTemplates compares the backing files that an image still has with their earlier state.
-func checkTemplates(ctx context.Context, path string, before map[string]content) error {
+func checkTemplates(ctx context.Context, path string, before map[string]fingerprint) error {
 	if len(before) == 0 {
 		return nil
 	}
@@ -120,20 +125,29 @@ func checkTemplates(ctx context.Context, path string, before map[string]content)
 		if !known {
 			continue
 		}
-		info, err := statImage(ctx, template)
-		if err != nil {
-			return err
-		}
-		if !was.matches(info) {
-			return fmt.Errorf("its backing file %s %w", template, errTemplateChanged)
+		if err := was.checkUnchanged(ctx); err != nil {
+			return fmt.Errorf("its backing file %s: %w", template, err)
 		}
 	}
 	return nil
 }
 
+// checkUnchanged lets a template pass that has only been touched or copied.
+func (p fingerprint) checkUnchanged(ctx context.Context) error {
+	info, err := statImage(ctx, p.Of.Name)
+	if err != nil || p.Content.matches(info) {
+		return err
+	}
+	loss, err := storageid.Once(ctx, storageid.WorkPatience, "read "+p.Of.Name, p.compare)
+	if err == nil && (loss.changed > 0 || info.Size() != p.Content.Size) {
+		return errTemplateChanged
+	}
+	return err
+}
+
 // templatesOf returns the Templates of an image's next fingerprint. They stay as they were at the guest's shutdown. The
 // bases of hamgr's overlays have records of their own.
-func (c comparison) templatesOf(image Image) map[string]content {
+func (c comparison) templatesOf(image Image) map[string]fingerprint {
 	if image.Format != "qcow2" || virt.GenerationOf(c.diskDir, image.Path) > 0 {
 		return nil
 	}
@@ -141,16 +155,20 @@ func (c comparison) templatesOf(image Image) map[string]content {
 		return last.Templates
 	}
 
-	ctx, templates := context.Background(), map[string]content{}
+	ctx, templates := context.Background(), map[string]fingerprint{}
 	chain, _ := backingChain(ctx, image.Path) // What cannot be read now is not compared later.
 	for _, template := range chain {
-		if info, err := statImage(ctx, template); err == nil && info.Mode().IsRegular() {
-			templates[template] = contentOf(info)
+		info, err := statImage(ctx, template)
+		if err != nil {
+			continue
+		}
+		if p, err := takeFingerprint(template, info, ""); err == nil {
+			templates[template] = p
 		}
 	}
 	return nilIfEmpty(templates)
 }
 
 func backingChain(ctx context.Context, path string) ([]string, error) {
-	return storageid.Call(ctx, "the backing files of "+path, func() ([]string, error) { return storage.BackingChain(path) })
+	return storageid.Call(ctx, "the backing files of "+path, func() ([]string, error) { return backingChains([]string{path}) })
 }

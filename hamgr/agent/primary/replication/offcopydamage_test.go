@@ -313,6 +313,8 @@ func TestImageOnAnErasedTemplateKeepsItsReplica(t *testing.T) {
 		"unchanged":                            {"true", false},
 		"the top is erased":                    {"truncate -s 0 top.qcow2", true},
 		"the template is copied with its time": {"cp -p vda.raw new; mv new vda.raw", false},
+		"the template is copied without it":    {"cp vda.raw new; mv new vda.raw", false},
+		"the template has grown":               {"echo more >>vda.raw", true},
 		"the template is replaced":             {"truncate -s 1M new; mv new vda.raw", true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -346,4 +348,25 @@ func TestSmallImageMayChangeCompletely(t *testing.T) {
 	replica := s.transfer(core.CopyOff).Generation
 	check.Must(t, os.WriteFile(s.image, bytes.Repeat([]byte("else"), 3<<10), 0o600))
 	s.wantReplicaKept(replica, false)
+}
+
+func TestErasedImageUnderASecondPathKeepsItsReplica(t *testing.T) {
+	for name, path := range map[string]string{"the same path": "/vda.raw", "a second path": "/link/vda.raw"} {
+		t.Run(name, func(t *testing.T) {
+			s := newOffSite(t)
+			s.fill()
+			replica := s.transfer(core.CopyOff).Generation
+			s.shell("ln -s . link")
+			defined := filepath.Dir(s.image) + path
+			check.Must(t, s.node.Libvirt.Define(t.Context(), strings.Replace(s.xml, s.image, defined, 1)))
+			s.disk.Image.Path = defined
+			s.checkDisks()
+
+			s.shell("truncate -s 0 vda.raw; truncate -s 1M vda.raw")
+			if s.checkDisks().Disks[0].Error == "" {
+				t.Fatal("got no error from the periodic check")
+			}
+			s.wantReplicaKept(replica, true)
+		})
+	}
 }
