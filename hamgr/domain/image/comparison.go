@@ -34,6 +34,8 @@ type comparison struct {
 	sharedAndCurrent bool
 	// noCopies means that disk_dir is known to have no copy of the guest.
 	noCopies bool
+	// atShutdown leaves the data of templates to the next check, which does not hold the guest's lock.
+	atShutdown bool
 }
 
 // evaluate fills in the report, and returns the updated record.

@@ -198,8 +198,7 @@ func (c comparison) followData(path string) (next fingerprint, lost bool) {
 	switch started := running && c.run.ID != last.Run; {
 	case started && len(last.Sums) > 0 && !c.run.Migrated:
 		loss, unread := storageid.Once(ctx, storageid.WorkPatience, "read "+path, last.compare)
-		lost = unread != nil || loss.serious() || last.Damaged || checkTemplates(ctx, path, last.Templates) != nil
-		last = fingerprint{}
+		last, lost = fingerprint{}, unread != nil || loss.serious() || last.Damaged
 	case started, last.Taken == 0:
 	case running:
 		taken := time.Unix(0, last.Taken)

@@ -117,7 +117,7 @@ func checkTemplates(ctx context.Context, path string, before map[string]fingerpr
 		return nil
 	}
 	chain, err := backingChain(ctx, path)
-	if err != nil {
+	if err != nil || len(chain) < len(before) { // Deleting an external snapshot shortens the chain, and writes to its rest.
 		return err
 	}
 	for _, template := range chain {
@@ -135,8 +135,11 @@ func checkTemplates(ctx context.Context, path string, before map[string]fingerpr
 // checkUnchanged lets a template pass that has only been touched or copied.
 func (p fingerprint) checkUnchanged(ctx context.Context) error {
 	info, err := statImage(ctx, p.Of.Name)
-	if err != nil || p.Content.matches(info) {
+	if err != nil || p.Content.matches(info) || p.Taken == 0 && !info.Mode().IsRegular() {
 		return err
+	}
+	if p.Taken == 0 { // Its data has never been read.
+		return errTemplateChanged
 	}
 	loss, err := storageid.Once(ctx, storageid.WorkPatience, "read "+p.Of.Name, p.compare)
 	if err == nil && (loss.changed > 0 || info.Size() != p.Content.Size) {
@@ -151,19 +154,25 @@ func (c comparison) templatesOf(image Image) map[string]fingerprint {
 	if image.Format != "qcow2" || virt.GenerationOf(c.diskDir, image.Path) > 0 {
 		return nil
 	}
-	if last := c.record.Fingerprints[image.Path]; last.Content.Final {
-		return last.Templates
+	ctx, last, templates := context.Background(), c.record.Fingerprints[image.Path], map[string]fingerprint{}
+	maps.Copy(templates, last.Templates)
+	if !last.Content.Final {
+		chain, _ := backingChain(ctx, image.Path) // What cannot be found now is not compared later.
+		for _, template := range chain {
+			if info, err := statImage(ctx, template); err == nil {
+				templates[template] = fingerprint{Of: storageid.ID{Name: template}, Content: contentOf(info)}
+			}
+		}
 	}
 
-	ctx, templates := context.Background(), map[string]fingerprint{}
-	chain, _ := backingChain(ctx, image.Path) // What cannot be read now is not compared later.
-	for _, template := range chain {
-		info, err := statImage(ctx, template)
-		if err != nil {
+	for template, was := range templates {
+		if was.Taken != 0 || c.atShutdown {
 			continue
 		}
-		if p, err := takeFingerprint(template, info, ""); err == nil {
-			templates[template] = p
+		if info, err := statImage(ctx, template); err == nil && was.Content.matches(info) {
+			if p, err := takeFingerprint(template, info, ""); err == nil { // Otherwise the next check tries again.
+				templates[template] = p
+			}
 		}
 	}
 	return nilIfEmpty(templates)

@@ -1,6 +1,8 @@
 package image
 
 import (
+	"fmt"
+	"io/fs"
 	"os"
 	"testing"
 	"time"
@@ -58,20 +60,92 @@ func TestImageThatWasOverwrittenCanBePutBack(t *testing.T) {
 	}
 }
 
-func TestStartOnAChangedTemplateKeepsTheReplica(t *testing.T) {
-	for script, want := range map[string]bool{"touch -d @1 base": false, "echo else >base": true} {
-		t.Run(script, func(t *testing.T) {
-			g, dir := newStoppedGuest(t), t.TempDir()
-			must(t, os.WriteFile(dir+"/base", []byte("data\n"), 0o600))
-			top := dir + "/top.qcow2"
-			must(t, os.WriteFile(top, qcow2.Header{BackingFile: dir + "/base", BackingFormat: "raw"}.Bytes(), 0o600))
-			g.define(`<disk type='file'><driver name='qemu' type='qcow2'/><source file='` + top + `'/><target dev='vda'/></disk>`)
+// writeHeader makes a file a qcow2 image with a backing file, and keeps its other data.
+func writeHeader(t *testing.T, path, backing string) {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	must(t, err)
+	defer f.Close()
+	_, err = f.Write(qcow2.Header{BackingFile: backing, BackingFormat: "qcow2"}.Bytes())
+	must(t, err)
+}
+
+// guestOnChain returns a running guest whose image has backing files. The chain begins with the base.
+func guestOnChain(t *testing.T, backingFiles int) (g stoppedGuest, chain []string) {
+	g, dir := newStoppedGuest(t), realTempDir(t)
+	for n := range backingFiles + 1 {
+		chain = append(chain, fmt.Sprintf("%s/layer%d", dir, n))
+		writeData(t, chain[n], byte(n), 0)
+		if n > 0 {
+			writeHeader(t, chain[n], chain[n-1])
+		}
+	}
+	g.define(`<disk type='file'><driver name='qemu' type='qcow2'/><source file='` + chain[backingFiles] +
+		`'/><target dev='vda'/></disk>`)
+	g.report(false)
+	must(t, AcknowledgeReplaced(t.Context(), g.h, "g1")) // The guest had no record.
+	g.isReplaced(g.during(virt.Run{ID: "first"}, true))
+	return g, chain
+}
+
+func TestTemplateThatOnlyQEMUCanReadIsRecorded(t *testing.T) {
+	squash.Run(t, func(share string) {
+		// Root stands for the squashed user here, so it gets no rights as the owner of root:qemu 0640.
+		ofGroup := squash.Directory(t, share+"/group", 0o777|fs.ModeSetgid) + "/base.raw"
+		must(t, os.WriteFile(ofGroup, []byte("data"), 0o040))
+		for name, base := range map[string]string{
+			"public directory":  squash.File(t, squash.Directory(t, share+"/public", 0o755)+"/base.raw", []byte("data")),
+			"private directory": squash.File(t, squash.Directory(t, share+"/private", 0o700)+"/base.raw", []byte("data")),
+			"QEMU's group":      ofGroup,
+		} {
+			must(t, squash.QEMU.Do(func() error { _, err := os.ReadFile(base); return err }))
+			top := Image{Path: overlayOn(t, base, share+"/"+name+".qcow2", 0o644), Format: "qcow2"}
+			if got := (comparison{diskDir: share + "/own"}).templatesOf(top); len(got) != 1 {
+				t.Errorf("%s: got no template, want %s", name, base)
+			}
+		}
+	})
+}
+
+func TestChangesBelowTheImageOfAStoppedGuest(t *testing.T) {
+	for name, c := range map[string]struct {
+		script           string
+		sampled, refused bool
+	}{
+		"touched":                      {"touch -d @1 layer0", true, false},
+		"touched before it is sampled": {"touch -d @1 layer0", false, true},
+		"erased":                       {"truncate -s 0 layer0; truncate -s 1M layer0; touch -d @1 layer0", true, true},
+		"erased before it is sampled":  {"truncate -s 0 layer0; truncate -s 1M layer0; touch -d @1 layer0", false, true},
+		"unchanged":                    {"true", false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g, chain := guestOnChain(t, 1)
+			must(t, RecordShutdown(t.Context(), g.h, "g1"))
+			if sums := g.record().Fingerprints[chain[1]].Templates[chain[0]].Sums; sums != nil {
+				t.Error("the shutdown has read the template under the guest's lock")
+			}
+			if c.sampled {
+				g.report(false)
+			}
+			runBeside(t, chain[0], c.script)
 			g.report(false)
-			must(t, AcknowledgeReplaced(t.Context(), g.h, "g1")) // The guest had no record.
-			runBeside(t, top, script)
-			if got := g.isReplaced(g.during(virt.Run{ID: "next"}, true)); got != want {
-				t.Errorf("got replaced = %t, want %t", got, want)
+			if err := CheckIntact(t.Context(), g.h, "g1"); (err != nil) != c.refused {
+				t.Errorf("got %v, want a refusal: %t", err, c.refused)
+			}
+			if g.isReplaced(g.during(virt.Run{ID: "next"}, true)) {
+				t.Error("got a diverged replica at the start, want none")
 			}
 		})
 	}
+}
+
+// Deleting an external snapshot commits the middle layer to the base. The guest's data stays the same.
+func TestSnapshotCanBeDeletedWhileTheGuestIsOff(t *testing.T) {
+	g, chain := guestOnChain(t, 2)
+	must(t, RecordShutdown(t.Context(), g.h, "g1"))
+	writeData(t, chain[0], 1, 1)
+	writeHeader(t, chain[2], chain[0])
+	must(t, os.Remove(chain[1]))
+	g.report(false)
+	must(t, CheckIntact(t.Context(), g.h, "g1"))
 }
