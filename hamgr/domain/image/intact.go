@@ -117,13 +117,18 @@ func checkTemplates(ctx context.Context, path string, before map[string]fingerpr
 		return nil
 	}
 	chain, err := backingChain(ctx, path)
-	if err != nil || len(chain) < len(before) { // Deleting an external snapshot shortens the chain, and writes to its rest.
+	if err != nil {
 		return err
 	}
 	for _, template := range chain {
 		was, known := before[template]
 		if !known {
 			continue
+		}
+		if len(chain) < len(before) { // Deleting an external snapshot writes to the remaining files, but shrinks none.
+			if info, err := statImage(ctx, template); err == nil && info.Size() >= was.Content.Size {
+				continue
+			}
 		}
 		if err := was.checkUnchanged(ctx); err != nil {
 			return fmt.Errorf("its backing file %s: %w", template, err)

@@ -149,3 +149,28 @@ func TestSnapshotCanBeDeletedWhileTheGuestIsOff(t *testing.T) {
 	g.report(false)
 	must(t, CheckIntact(t.Context(), g.h, "g1"))
 }
+
+func TestLostMiddleLayerIsRefused(t *testing.T) {
+	for script, refused := range map[string]bool{
+		"true":                 false,
+		"rm layer0":            true,
+		"rm layer1":            true,
+		"truncate -s 0 layer1": true,
+	} {
+		t.Run(script, func(t *testing.T) {
+			g, chain := guestOnChain(t, 2)
+			must(t, RecordShutdown(t.Context(), g.h, "g1"))
+			g.report(false)
+			runBeside(t, chain[0], script)
+
+			report := g.report(false)
+			must(t, AddDamage(t.Context(), g.h, &report))
+			if report.Whole() == refused {
+				t.Errorf("got whole = %t, want %t", report.Whole(), !refused)
+			}
+			if err := CheckIntact(t.Context(), g.h, "g1"); (err != nil) != refused {
+				t.Errorf("got %v, want a refusal: %t", err, refused)
+			}
+		})
+	}
+}
