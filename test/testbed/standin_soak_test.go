@@ -3,6 +3,7 @@
 package testbed
 
 import (
+	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirtxml"
@@ -90,12 +91,14 @@ func TestStandInIsDisturbed(t *testing.T) {
 
 	t.Log("A merge outlasts virsh start, and ends with the daemon.")
 	tell(t, b, "h1", "move", "g1", "h2")
-	want = returnOff(t, b, write)
+	// hamgr would refuse to move an image whose data was mostly overwritten, so this write goes to another region.
+	elsewhere := strings.NewReplacer("=150", "=80").Replace
+	want = returnOff(t, b, elsewhere(write))
 	begin("--merge")
 	onHost(t, b, "h1", "! virsh start g1 && sleep 12 && "+copies)
 	killDaemon()
 	tell(t, b, "h1", "disks", "g1", "--merge")
-	wantText(t, "the merged data", saidOn(t, b, "h1", sum), want)
+	wantText(t, "the merged data", saidOn(t, b, "h1", elsewhere(sum)), want)
 	tell(t, b, "h1", "start", "g1")
 	r.check(t)
 }
