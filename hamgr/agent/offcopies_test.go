@@ -135,14 +135,14 @@ func TestMovesOfStoppedGuestsLeaveTurnsForRunningOnes(t *testing.T) {
 		cluster.Do(name, core.Command{Kind: core.ShutDown})
 		cluster.Do(name, core.Command{Kind: core.MoveOff, Backup: "h2"})
 	}
+	a.off.send = func(ctx context.Context, _ *node.Node, _ core.Protection, _ func(done, total uint64)) { <-ctx.Done() }
 	started := map[string]apiv1.Stats{}
 	for _, want := range []int{2, 4, 5} {
-		end := make(chan struct{})
-		a.off.send = func(context.Context, *node.Node, core.Protection, func(done, total uint64)) { <-end }
-		a.startOffCopies(t.Context(), cluster.State())
-		a.startOffCopies(t.Context(), cluster.State())
+		ctx, end := context.WithCancel(t.Context())
+		a.startOffCopies(ctx, cluster.State())
+		a.startOffCopies(ctx, cluster.State())
 		a.off.addProgress(started)
-		close(end)
+		end()
 		a.work.Wait()
 		if len(started) != want {
 			t.Fatalf("got attempts for %d guests, want %d", len(started), want)
