@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"libvirt.org/go/libvirt"
 
@@ -72,16 +73,28 @@ func findDamage(ctx context.Context, h *virt.Host, name string) (map[string]erro
 	}
 
 	damage, defined := map[string]error{}, slices.Collect(maps.Values(c.defined))
+	var mu sync.Mutex
+	var reading sync.WaitGroup
 	for target, image := range c.record.Disks {
-		isNewest := func(i Image) bool { return i.Path == image.Path || isSameFile(ctx, i.Path, image.Path) }
-		if !filepath.IsAbs(image.Path) || !slices.ContainsFunc(defined, isNewest) {
-			continue
-		}
-		if err := c.checkImage(ctx, image.Path); err != nil {
-			damage[target] = err
-		}
+		reading.Go(func() {
+			if !filepath.IsAbs(image.Path) || !containsFile(ctx, defined, image.Path) {
+				return
+			}
+			if err := c.checkImage(ctx, image.Path); err != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				damage[target] = err
+			}
+		})
 	}
+	reading.Wait()
 	return damage, nil
+}
+
+// containsFile reports whether one of the images has the path, or leads to the same file.
+func containsFile(ctx context.Context, images []Image, path string) bool {
+	return slices.ContainsFunc(images, func(i Image) bool { return i.Path == path }) ||
+		slices.ContainsFunc(images, func(i Image) bool { return isSameFile(ctx, i.Path, path) })
 }
 
 func isSameFile(ctx context.Context, a, b string) bool {

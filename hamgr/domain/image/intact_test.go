@@ -1,15 +1,24 @@
 package image
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser/squash"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestTemplateOfAPrivateImageIsRecorded(t *testing.T) {
@@ -173,4 +182,42 @@ func TestLostMiddleLayerIsRefused(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Callers allow a few seconds for the whole check, however many disks the guest has.
+func TestImagesOfAStoppedGuestAreReadTogether(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		read := storageCalls[unix.SYS_FSYNC]
+		read.name = "read"
+		storageCalls[unix.SYS_PREAD64], calls.concurrent = read, true
+
+		g, dir := newStoppedGuest(t), realTempDir(t)
+		var disks []string
+		for _, target := range []string{"vda", "vdb", "vdc"} {
+			writeData(t, dir+"/"+target, 1, 0)
+			disks = append(disks, strings.Replace(fileDiskXML(dir+"/"+target), "dev='vda'", "dev='"+target+"'", 1))
+		}
+		g.define(disks...)
+		g.report(false)
+
+		var mu sync.Mutex
+		begun := map[string]bool{}
+		waiting, release := context.WithTimeout(t.Context(), storageid.WorkPatience)
+		defer release()
+		calls.during(t, func(c inject.Call) unix.Errno {
+			if c.Name != "read" || filepath.Dir(c.Path) != dir {
+				return 0
+			}
+			mu.Lock()
+			if begun[c.Path] = true; len(begun) == len(disks) {
+				release()
+			}
+			mu.Unlock()
+			<-waiting.Done()
+			return 0
+		}, func() { must(t, CheckIntact(t.Context(), g.h, "g1")) })
+		if !errors.Is(waiting.Err(), context.Canceled) {
+			t.Error("got one disk's reads after another's, want all disks read at the same time")
+		}
+	})
 }

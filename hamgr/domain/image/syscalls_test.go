@@ -35,8 +35,9 @@ var storageCalls = map[int32]struct {
 
 // interceptor sees the storageCalls of all goroutines. Their paths are absolute.
 type interceptor struct {
-	installed bool
-	decide    atomic.Pointer[func(inject.Call) unix.Errno]
+	installed  bool
+	concurrent bool // decide may block without holding up other calls
+	decide     atomic.Pointer[func(inject.Call) unix.Errno]
 }
 
 // withInterceptor repeats the calling top-level test in another process, because a filter cannot be removed.
@@ -64,7 +65,14 @@ func (i *interceptor) during(t *testing.T, decide func(inject.Call) unix.Errno, 
 		listener, err := filterStorageCalls()
 		must(t, err)
 		i.installed = true
-		go listener.Serve(func(n inject.Notification) { listener.Answer(n, i.answer(n)) })
+		go listener.Serve(func(n inject.Notification) {
+			answer := func() { listener.Answer(n, i.answer(n)) }
+			if i.concurrent {
+				go answer()
+			} else {
+				answer()
+			}
+		})
 	}
 
 	i.decide.Store(&decide)
