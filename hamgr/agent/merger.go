@@ -11,9 +11,10 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
-// mergeRest is the time before a merge is repeated that has paused its guest in vain.
+// mergeRest is the time before a merge is repeated that has paused its guest in vain, or has found its image damaged.
 const mergeRest = time.Hour
 
 // merger schedules the merges of a host, and reports those that are blocked. It never interrupts a merge, because one
@@ -79,7 +80,7 @@ func (m *merger) attempt(ctx context.Context, name, uuid string) {
 		case <-time.After(mergePatience):
 			m.setBlocked(name, errMergeStalled)
 		case err := <-result:
-			gaveUp := errors.Is(err, image.ErrNeverCaughtUp)
+			gaveUp := errors.Is(err, image.ErrNeverCaughtUp) || errors.Is(err, qcow2.ErrCorrupt)
 			if gaveUp {
 				m.rest(name)
 				err = fmt.Errorf("%w; hamgr tries again every hour", err)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
@@ -19,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/logs"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -29,6 +31,8 @@ const (
 	ownRound = time.Second
 	// ownInterval is the time between two checks of a guest's images while its state stays the same.
 	ownInterval = 10 * time.Second
+	// examineRetry is the pause after an image could not be repaired or read.
+	examineRetry = time.Minute
 	// ownHostTimeout limits the request for the definition of a guest.
 	ownHostTimeout = 5 * time.Second
 )
@@ -47,6 +51,8 @@ type ownGuest struct {
 	host    string // node.SettledOn at the last check
 	checked time.Time
 	problem string // as reported
+
+	examining atomic.Bool
 }
 
 func (a *Agent) watchOwnImages(ctx context.Context) {
@@ -145,9 +151,34 @@ func (a *Agent) tendOwnImages(ctx context.Context, uuid string, g *ownGuest) err
 	failure := errors.Join(a.setAside(ctx, name, uuid), a.reclaimLost(ctx, name, uuid, record))
 	taken, err := image.TidyOwn(ctx, a.node.Libvirt, uuid, isProtected, isFree)
 	if err == nil {
-		a.reportOwn(uuid, g, a.takenProblem(ctx, name, taken))
+		a.reportOwn(uuid, g, cmp.Or(damageProblem(ctx, name, record), a.takenProblem(ctx, name, taken)))
 	}
+	a.examineOwn(ctx, uuid, g)
 	return errors.Join(failure, err)
+}
+
+// examineOwn repairs and checks a guest's set-aside images in the background.
+func (a *Agent) examineOwn(ctx context.Context, uuid string, g *ownGuest) {
+	if name := g.name; g.examining.CompareAndSwap(false, true) {
+		a.work.Go(func() {
+			defer g.examining.Store(false)
+			if err := image.ExamineOwn(ctx, a.node.Libvirt, uuid); err != nil && ctx.Err() == nil {
+				a.node.Log.Warn("could not examine an image that a guest has left", "domain", name, "err", err)
+				_ = wait.Sleep(ctx, examineRetry)
+			}
+		})
+	}
+}
+
+// damageProblem describes a set-aside image that has failed its check, or returns "".
+func damageProblem(ctx context.Context, name string, record image.OwnRecord) string {
+	for _, o := range record.Images {
+		if err := o.Damaged(); err != nil && !o.Retired && o.Check(ctx).State != storageid.Gone {
+			return fmt.Sprintf("%s cannot return to its image, because %v; check the guest's data, "+
+				"and run hamgr disks %s --move %s while the guest is on this host", name, err, shell.Arg(name), shell.Arg(filepath.Dir(o.Path)))
+		}
+	}
+	return ""
 }
 
 // hasCopies reports whether disk_dir may have a copy of a guest.

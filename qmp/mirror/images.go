@@ -18,6 +18,14 @@ type Image struct {
 	Device             bool // Path is a block device
 }
 
+// file returns the options of the node below the image's format.
+func (i Image) file() map[string]any {
+	if i.Device {
+		return map[string]any{"driver": "host_device", "filename": i.Path}
+	}
+	return map[string]any{"driver": "file", "filename": i.Path}
+}
+
 // ReadImagesAs starts a QEMU that serves images to read, and has no guest. It runs as user, unless that is nil. There
 // is a connection for each image, whose export has its Name. The QEMU ends with ctx, with hamgr, or after stop. It has
 // to have the images open within limit.
@@ -28,11 +36,7 @@ func ReadImagesAs(
 	var disks []Disk
 	for i, image := range images {
 		node := fmt.Sprint("disk", i)
-		file := map[string]any{"driver": "file", "filename": image.Path}
-		if image.Device {
-			file["driver"] = "host_device"
-		}
-		option, err := json.Marshal(map[string]any{"node-name": node, "driver": image.Format, "read-only": true, "file": file})
+		option, err := json.Marshal(map[string]any{"node-name": node, "driver": image.Format, "read-only": true, "file": image.file()})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -84,6 +88,21 @@ func StartBare(
 		return nil, nil, fmt.Errorf("start a QEMU to read images: %w", explain(ctx, q, err))
 	}
 	return qmp.New(socket), stop, nil
+}
+
+// OpenAndClose has a QEMU without a guest open a qcow2 image for writing, which repairs it if it was not closed. Its backing
+// files are not opened. limit applies only to QEMU's start.
+func OpenAndClose(ctx context.Context, user *syscall.Credential, limit time.Duration, emulator string, image Image) error {
+	monitor, stop, err := StartBare(ctx, user, limit, emulator)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	options := map[string]any{"node-name": "image", "driver": image.Format, "backing": nil, "file": image.file()}
+	if err := monitor.Execute(ctx, "blockdev-add", options, nil); err != nil {
+		return err
+	}
+	return monitor.Execute(ctx, "blockdev-del", map[string]any{"node-name": "image"}, nil)
 }
 
 // explain replaces the error of a lost monitor connection with the reason that QEMU printed before it exited.

@@ -1,5 +1,5 @@
-// Package qcow2 reads and writes qcow2 images (docs/interop/qcow2.rst in QEMU). It writes sequentially, in a form that
-// every QEMU can read: version 3, 64 KiB clusters, no compression. It starts no goroutines.
+// Package qcow2 reads, writes and checks qcow2 images (docs/interop/qcow2.rst in QEMU). It writes sequentially, in a form that
+// every QEMU can read: version 3, 64 KiB clusters, no compression. Only Check starts goroutines, and waits for them.
 package qcow2
 
 import "encoding/binary"

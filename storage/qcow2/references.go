@@ -46,13 +46,15 @@ const maxFormatName = 15
 const externalData = 1 << 2
 
 // HasDataFile reports whether a qcow2 image keeps its data in an external file. It returns false for other formats.
-func HasDataFile(image io.ReaderAt) (bool, error) {
+func HasDataFile(image io.ReaderAt) (bool, error) { return hasFeature(image, externalData) }
+
+func hasFeature(image io.ReaderAt, incompatible uint64) (bool, error) {
 	b := make([]byte, 80)
 	if _, err := image.ReadAt(b, 0); err != nil {
 		return false, err
 	}
 	isVersion3 := string(b[:len(magic)]) == magic && be.Uint32(b[4:]) >= version
-	return isVersion3 && be.Uint64(b[72:])&externalData != 0, nil
+	return isVersion3 && be.Uint64(b[72:])&incompatible != 0, nil
 }
 
 // HasSnapshots reports whether a qcow2 image has internal snapshots. It returns false for other formats.

@@ -84,6 +84,9 @@ func (n *Node) checkBase(ctx context.Context, uuid string, base storage.Base) (l
 	if !found || !o.IsAside {
 		return true, fmt.Errorf("%s is no longer set aside", base.File)
 	}
+	if err := o.Damaged(); err != nil {
+		return true, err
+	}
 	if answer := o.Check(ctx); answer.State != storageid.Present {
 		return answer.State == storageid.Changed || answer.State == storageid.Gone, answer.Err
 	}
@@ -121,7 +124,7 @@ func (n *Node) ExpectedBases(ctx context.Context, name, uuid string) (targets []
 	defer cancel()
 	images, _ := image.OwnImages(n.Libvirt, uuid) // Without the record, there will be no overlay either.
 	for target, o := range images {
-		lost := o.IsAside && o.Check(ctx).State != storageid.Present
+		lost := o.IsAside && (o.Damage != "" || o.Check(ctx).State != storageid.Present)
 		if o.Unfit == "" && !lost && !n.MayHaveDiverged(n.Cluster.State(), name, uuid, o) {
 			targets = append(targets, target)
 		}

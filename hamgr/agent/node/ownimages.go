@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // This file relates the images of a guest's owner on this host (image.Own) to the cluster's state.
@@ -81,23 +83,30 @@ func (n *Node) OwnBases(ctx context.Context, name, uuid, xml string) (map[string
 	failure = errors.Join(failure, err)
 
 	s := n.Cluster.State()
-	for target, o := range images {
-		switch {
-		case o.Unfit != "":
-			err = fmt.Errorf("no overlay can lie on %s: %s", o.Path, o.Unfit)
-		case o.Merging:
-			err = fmt.Errorf("a merge may still write to %s", o.Aside)
-		case n.MayHaveDiverged(s, name, uuid, o):
-			err = fmt.Errorf("%s may have writes that no other copy has", o.Path)
-		case o.Replaced(s.OriginsOf(name)):
-			err = fmt.Errorf("disk %s has had another image since it left %s", target, o.Path)
-		default:
-			err = o.Check(ctx).Err
-		}
-		if err != nil {
-			failure = errors.Join(failure, err)
-			delete(images, target)
-		}
+	_, unfit := wait.All(slices.Collect(maps.Keys(images)), func(target string) (any, error) {
+		return nil, n.prepareBase(ctx, s, name, uuid, images[target])
+	})
+	for _, target := range slices.Sorted(maps.Keys(unfit)) {
+		failure = errors.Join(failure, unfit[target])
+		delete(images, target)
 	}
 	return images, failure
+}
+
+// prepareBase returns nil if a new overlay may lie on an own image.
+func (n *Node) prepareBase(ctx context.Context, s core.State, name, uuid string, o image.Own) error {
+	switch {
+	case o.Unfit != "":
+		return fmt.Errorf("no overlay can lie on %s: %s", o.Path, o.Unfit)
+	case o.Merging:
+		return fmt.Errorf("a merge may still write to %s", o.Aside)
+	case n.MayHaveDiverged(s, name, uuid, o):
+		return fmt.Errorf("%s may have writes that no other copy has", o.Path)
+	case o.Replaced(s.OriginsOf(name)):
+		return fmt.Errorf("disk %s has had another image since it left %s", o.Target, o.Path)
+	}
+	if err := o.Check(ctx).Err; err != nil {
+		return err
+	}
+	return o.Prepare(ctx, n.Libvirt, uuid)
 }

@@ -56,8 +56,11 @@ func newImageHost(t *testing.T) imageHost {
 	t.Cleanup(func() { h.Libvirt.Close() })
 	h.Libvirt.Images.Own, h.Libvirt.Log = t.TempDir(), h.Log
 
-	header := qcow2.Header{ClusterBits: 16, Size: 1 << 20, BackingFile: "template.raw", BackingFormat: "raw"}
-	must(t, errors.Join(os.WriteFile(h.path, header.Bytes(), 0o600), os.WriteFile(h.template, make([]byte, 512), 0o600)))
+	f, err := os.Create(h.path)
+	must(t, err)
+	w, err := qcow2.NewWriter(f, 1<<20, "template.raw")
+	must(t, err)
+	must(t, errors.Join(w.Close(), f.Close(), os.WriteFile(h.template, make([]byte, 512), 0o600)))
 	h.record()
 	return h
 }

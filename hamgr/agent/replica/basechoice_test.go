@@ -103,7 +103,7 @@ func TestWhichSessionsGetABase(t *testing.T) {
 		c, hello := newOwnSite(t), wire.Hello{Domain: "g1", UUID: "u", DomainXML: guestXML, Disks: vda(64, 1)}
 		test.change(c, &hello)
 		var got storage.Bases
-		log := c.loggedDuring(func() { got = c.basesFor(hello) })
+		log := c.loggedDuring(func() { got = c.mustBases(hello) })
 		if len(got) != test.bases || !strings.Contains(log, test.logged) || (log == "") != (test.logged == "") {
 			t.Errorf("%s: got %v and the log %q, want %d bases and %q", name, got, log, test.bases, test.logged)
 		}
@@ -285,7 +285,7 @@ func TestStartThatCannotOpenTheBaseLeadsToARawReplica(t *testing.T) {
 		if err := r.open(); !errors.Is(err, denied) {
 			t.Errorf("got %v, want %v", err, denied)
 		}
-		if must(t, r.release(nil)); len(c.basesFor(hello)) > 0 {
+		if must(t, r.release(nil)); len(c.mustBases(hello)) > 0 {
 			t.Errorf("boot = %t: got the same base again", boot)
 		}
 	}
@@ -453,7 +453,7 @@ func TestReplicaIsNotContinuedWithoutItsBase(t *testing.T) {
 		hello := test.change(c, r)
 		hello.Disks, hello.Known = vda(64, 1), []wire.Moment{c.move.Moment()}
 		var cause resyncCause
-		d, got, err := c.openCopyAndExplain(hello, c.basesFor(hello), &cause)
+		d, got, err := c.openCopyAndExplain(hello, c.mustBases(hello), &cause)
 		if got != test.want || (err != nil) != (got == "") || !strings.Contains(cause.text, test.cause) {
 			t.Errorf("%s: got %q, %v and the cause %q, want %q and %q", name, got, err, cause.text, test.want, test.cause)
 		}
@@ -566,4 +566,10 @@ func TestStaleReplicaIsTestStartedOverItsBase(t *testing.T) {
 	if err := c.startBoot(t.Context(), wire.Hello{Disks: vda(64, 1)}, t.TempDir(), c.base()); !errors.Is(err, io.ErrClosedPipe) || under.Path != c.aside {
 		t.Errorf("got %v from a start over %q, want its failure over %s", err, under.Path, c.aside)
 	}
+}
+
+func (c *site) mustBases(hello wire.Hello) storage.Bases {
+	bases, err := c.basesFor(hello)
+	must(c.t, err)
+	return bases
 }

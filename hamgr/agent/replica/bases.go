@@ -39,16 +39,20 @@ const (
 	sectorSize = 512
 )
 
-// basesFor returns the images on which the copy of a session or a seed may lie.
-func (h *Host) basesFor(hello wire.Hello) (bases storage.Bases) {
+// basesFor returns the images on which the copy of a session or a seed may lie. It fails while one of them is being
+// repaired, which takes far less time than a raw copy of it.
+func (h *Host) basesFor(hello wire.Hello) (bases storage.Bases, _ error) {
 	// Such a primary sends only its own overlay, and offers no checksums.
 	if len(hello.Disks) == 0 || slices.ContainsFunc(hello.Disks, func(d wire.Disk) bool { return d.Backing != nil }) {
-		return nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(h.ctx, setAsideWait+lookupTimeout)
 	defer cancel()
 	copies, _ := h.node.Disks().Copies(guestIn(hello), h.node.Cluster.State()) // The plan reports an error.
 	images, failure := h.awaitOwnImages(ctx, hello, copies)
+	if errors.Is(failure, image.ErrRepairing) {
+		return nil, failure
+	}
 
 	for _, disk := range hello.Disks {
 		if o, found := images[disk.Target]; found {
@@ -61,7 +65,7 @@ func (h *Host) basesFor(hello wire.Hello) (bases storage.Bases) {
 	if failure != nil && !hello.Seed {
 		h.node.Log.Info("the replica cannot lie over all of the guest's own images", "domain", hello.Domain, "cause", failure)
 	}
-	return bases
+	return bases, nil
 }
 
 // awaitOwnImages returns the guest's images that are set aside. It does not wait for them if the replica is raw anyway.
@@ -70,7 +74,10 @@ func (h *Host) awaitOwnImages(
 ) (map[string]image.Own, error) {
 	isRaw := func(c diskstore.Copy) bool { return c.Role == core.RoleReplica && len(c.Info.Bases) == 0 }
 	patient := !hello.Seed && !hello.Last && !slices.ContainsFunc(copies, isRaw)
-	for deadline := time.Now().Add(setAsideWait); ; {
+	deadline := time.Now().Add(setAsideWait)
+	ctx, cancel := context.WithDeadline(ctx, deadline.Add(setAsideWait))
+	defer cancel()
+	for {
 		images, err := h.node.OwnBases(ctx, hello.Domain, hello.UUID, hello.DomainXML)
 		p := h.node.Cluster.State().Protections[hello.Domain]
 		unfenced := err != nil && (p.Former == h.node.Name || slices.Contains(p.Copies, h.node.Name))

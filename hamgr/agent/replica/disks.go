@@ -14,7 +14,10 @@ func (r *replica) openDisks() (err error) {
 	if err := r.node.Releases.CheckReplica(r.hello.UUID); err != nil {
 		return err
 	}
-	bases := r.host.basesFor(r.hello)
+	bases, err := r.host.basesFor(r.hello)
+	if err != nil {
+		return err
+	}
 	handover, unusedMove := r.loadHandover()
 	if err := r.demotePrevious(handover, bases); err != nil {
 		r.log.Info("the disks from before the move cannot be updated in place", "cause", err)
@@ -39,8 +42,12 @@ func (r *replica) openDisks() (err error) {
 
 // openCopy is openCopyAndExplain for a seed, whose cause is only logged.
 func (h *Host) openCopy(hello wire.Hello) (*storage.Disks, protocol.Resync, error) {
+	bases, err := h.basesFor(hello)
+	if err != nil {
+		return nil, "", err
+	}
 	var cause resyncCause
-	disks, resync, err := h.openCopyAndExplain(hello, h.basesFor(hello), &cause)
+	disks, resync, err := h.openCopyAndExplain(hello, bases, &cause)
 	if err == nil && hello.Seed {
 		h.node.Log.Info("receiving a seed", "domain", hello.Domain, "resync", resync, "cause", cause.text)
 	}

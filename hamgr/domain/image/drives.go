@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
 )
@@ -31,6 +33,7 @@ type imageInfo struct {
 	Format        string     `json:"format"`
 	Size          uint64     `json:"virtual-size"`
 	Actual        uint64     `json:"actual-size"` // the space that the file occupies
+	Dirty         bool       `json:"dirty-flag"`  // its reference counts in the file are stale
 	Cluster       uint64     `json:"cluster-size"`
 	Backing       *imageInfo `json:"backing-image"`
 	BackingFile   string     `json:"backing-filename"`
@@ -83,6 +86,16 @@ func queryDrives(ctx context.Context, h guestHost, name string) (map[string]*dri
 		}
 	}
 	return drives, nil
+}
+
+// driveOf returns the medium of a writable disk, or nil.
+func driveOf(d *libvirtxml.Domain, target string, drives map[string]*driveInfo) *driveInfo {
+	for _, disk := range guestxml.WritableDisks(d) {
+		if disk.Target.Dev == target && disk.Alias != nil {
+			return drives[disk.Alias.Name]
+		}
+	}
+	return nil
 }
 
 // deviceAlias extracts libvirt's alias from QEMU's name of a device. That name is either the alias itself

@@ -50,7 +50,7 @@ func (g overlaidGuest) replace(modified time.Time) {
 // replicate begins a session, and returns the disk as its backup host knows it.
 func (g overlaidGuest) replicate() (wire.Disk, error) {
 	disks := []Disk{{Target: "vdb"}, g.disk}
-	err := SettleBases(g.t.Context(), "mover", disks)
+	err := SettleBases(g.t.Context(), g.host, virt.Info{Name: "mover", UUID: "u"}, disks)
 	return wire.Disk{Target: "vda", Backing: &wire.Image{File: g.base}, Base: wire.BaseVersion(disks[1].Base)}, err
 }
 

@@ -69,7 +69,7 @@ func TestSpaceForAMerge(t *testing.T) {
 		"a block device":            {Own{Format: "qcow2", Block: true}, 0, true},
 	} {
 		freeBytes = func(string) (uint64, error) { return c.free, nil }
-		err := ownOverlay{overlay{path: g.note.Overlay, base: g.own.Aside}, c.own}.checkSpace(t.Context())
+		err := ownOverlay{overlay{path: g.note.Overlay, base: g.own.Aside, own: c.own}}.checkSpace(t.Context())
 		if (err == nil) != c.fits {
 			t.Errorf("%s: got %v, want it to fit: %v", name, err, c.fits)
 		}

@@ -13,12 +13,16 @@ import (
 // MergeOverlaysWithProgress commits the overlays of a running guest into their shared images, and switches the guest
 // back to those images. That can take long; the guest keeps running, and advanced is called whenever more data has been
 // merged. It returns the overlays that are no longer needed, even together with an error. It can be called again after
-// an error or an interruption, and does nothing if the guest is not running.
+// an error or an interruption, and merges nothing if the guest is not running.
 func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid string, advanced func(),
 ) (merged []string, err error) {
 	i, err := h.Inspect(ctx, name)
 	if errors.Is(err, virt.ErrNoDomain) {
 		return nil, nil
+	}
+	if lock := mergeLock(uuid); err == nil && i.UUID == uuid && i.IsOff() && lock.TryAcquire(1) {
+		defer lock.Release(1)
+		_ = repairBases(ctx, h, i) // The next merge reports an image that is still dirty.
 	}
 	if err != nil || i.UUID != uuid || !i.Running() {
 		return nil, err
@@ -37,7 +41,11 @@ func mergeShared(ctx context.Context, h *virt.Host, name, uuid string, disks []D
 		if d.Backing == nil {
 			continue
 		}
-		if err := checkNoSnapshots(ctx, d.Target, d.Image.Path); err != nil {
+		err := checkNoSnapshots(ctx, d.Target, d.Image.Path)
+		if err == nil {
+			err = checkSharedBase(ctx, h, name, d)
+		}
+		if err != nil {
 			return merged, fmt.Errorf("%s still lacks the guest's changes: %w", d.Backing.Path, err)
 		}
 		if err := allowWritesInAppArmor(ctx, uuid, d.Backing.Path); err != nil {

@@ -131,7 +131,8 @@ func SettleMerges(ctx context.Context, h *virt.Host) error {
 	return err
 }
 
-// SettleBeforeStart is SettleMerges for one guest that is off. After an error, its definition may name a corrupt disk.
+// SettleBeforeStart is SettleMerges for one guest that is off, and also repairs the images below its overlays. After an
+// error, its definition may name a corrupt disk.
 func SettleBeforeStart(ctx context.Context, h *virt.Host, name, uuid string) error {
 	unlock, err := lockMerges(ctx, uuid)
 	if err != nil {
@@ -143,14 +144,21 @@ func SettleBeforeStart(ctx context.Context, h *virt.Host, name, uuid string) err
 		return err
 	}
 
+	i, err := h.Inspect(ctx, name)
+	if err != nil || !i.IsOff() || i.UUID != uuid || !alone { // The start reports an error.
+		return nil
+	}
 	images, _ := OwnImages(h, uuid) // An image that stays marked is only checked less strictly.
 	for target, own := range images {
-		if !own.Merging || !alone {
-			continue
-		}
-		if i, err := h.Inspect(ctx, name); err == nil && i.IsOff() {
+		if own.Merging {
 			_ = EndMerge(ctx, h, uuid, target)
 		}
+	}
+	switch err := repairBases(ctx, h, i); {
+	case errors.Is(err, ErrRepairing):
+		return err
+	case err != nil: // The guest can run on top of a dirty image.
+		h.Log.Warn("could not repair the image below an overlay", "domain", name, "err", err)
 	}
 	return nil
 }

@@ -102,15 +102,15 @@ func TestOverlayOnADeviceDoesNotGrow(t *testing.T) {
 func TestSessionOnlyComparesTheGuestsOwnImage(t *testing.T) {
 	g := newReturnedGuest(t)
 	disks := []Disk{{Target: "vda", Image: Image{Path: g.note.Overlay}}, {Target: "vdb", Backing: &Image{Path: "rbd:vms/b"}}}
-	if err := SettleBases(t.Context(), "mover", disks); disks[0].Base.Size != 0 || err != nil {
+	if err := SettleBases(t.Context(), g.host, g.inspect(), disks); disks[0].Base.Size != 0 || err != nil {
 		t.Errorf("got %+v and %v, want a disk that is replicated without its base", disks[0], err)
 	}
 	must(t, os.Truncate(g.own.Aside, 1))
-	if err := SettleBases(t.Context(), "mover", disks); !isBaseChanged(err) {
+	if err := SettleBases(t.Context(), g.host, g.inspect(), disks); !isBaseChanged(err) {
 		t.Errorf("got %v, want a changed base", err)
 	}
 	must(t, os.Remove(g.note.Overlay))
-	wantError(t, SettleBases(t.Context(), "mover", disks), g.note.Overlay)
+	wantError(t, SettleBases(t.Context(), g.host, g.inspect(), disks), g.note.Overlay)
 }
 
 func TestMissingOverlayIsNeitherReplicatedNorMerged(t *testing.T) {

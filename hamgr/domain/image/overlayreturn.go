@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,16 +28,7 @@ import (
 const scanAllowance = 10 * time.Second
 
 // ownOverlay is an overlay on top of a guest's own image.
-type ownOverlay struct {
-	overlay
-	own Own
-}
-
-// ownBelow returns the guest's own image that is set aside at base.
-func ownBelow(h *virt.Host, uuid, base string) (Own, bool, error) {
-	own, found, err := OwnAt(h, uuid, base)
-	return own, found && own.IsAside, err
-}
+type ownOverlay struct{ overlay }
 
 // ownOverlays returns the overlays on top of a guest's own images. It does not ask QEMU.
 func ownOverlays(ctx context.Context, h *virt.Host, i virt.Info) (list []ownOverlay, err error) {
@@ -45,16 +37,12 @@ func ownOverlays(ctx context.Context, h *virt.Host, i virt.Info) (list []ownOver
 		if !h.Images.Owns(path) || !storage.IsOwnOverlay(path) {
 			continue
 		}
-		o, err := readOverlay(ctx, i.Name, disk.Target.Dev, path)
+		o, err := readOverlayOf(ctx, h, i, disk.Target.Dev, path)
 		if err != nil {
 			return nil, err
 		}
-		own, found, err := ownBelow(h, i.UUID, o.base)
-		if err != nil {
-			return nil, err
-		}
-		if found {
-			list = append(list, ownOverlay{o, own})
+		if o.own.IsAside {
+			list = append(list, ownOverlay{o})
 		}
 	}
 	return list, nil
@@ -117,7 +105,7 @@ func PlanReturn(ctx context.Context, h *virt.Host, i virt.Info) (plan []apiv1.Mo
 		if !i.Running() && !i.IsOff() {
 			return nil, fmt.Errorf("%s is %s; its overlays can be merged only while it is running or off", i.Name, i.State)
 		}
-		if err := o.checkLossless(ctx, h, i.UUID); err != nil {
+		if err := cmp.Or(o.own.Damaged(), o.checkLossless(ctx, h, i.UUID)); err != nil {
 			return nil, fmt.Errorf("cannot merge into %s: %w", o.own.Path, err)
 		}
 		format, err := storage.BaseFormat(o.path)
@@ -215,15 +203,14 @@ func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline 
 		syncDefinitions(ctx)
 		_ = note.advance(context.WithoutCancel(ctx), h, switchPatience, stageSwitched) // settle repeats it.
 	}
-	commit, err := r.prepare(ctx, h, job)
+	commit, err := r.prepare(ctx, h, o, job)
 	if err != nil {
 		return err
 	}
 
 	// QEMU before 9.1 keeps the base writable after a cancelled merge, so its version is not final until the guest is off.
 	stillWritable := func() bool { return false }
-	disk := Disk{Target: o.target, Image: Image{Path: o.path}, Backing: &Image{Path: o.base}}
-	return whileMerging(ctx, r.Guest, disk, func() error {
+	return o.whileWriting(ctx, func() error {
 		if err := note.create(h); err != nil {
 			return err
 		}
@@ -238,10 +225,13 @@ func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline 
 }
 
 // prepare returns the function that runs a merge's job until its pivot.
-func (r Return) prepare(ctx context.Context, h *virt.Host, job blockJob) (commit func() error, err error) {
+func (r Return) prepare(ctx context.Context, h *virt.Host, o ownOverlay, job blockJob) (commit func() error, err error) {
 	record := job.beforePivot
 	if r.Commit != nil {
 		return func() error { return r.Commit(job.disk, record, job.afterPivot) }, nil
+	}
+	if err := o.checkSound(ctx, h, r.UUID, r.Guest); err != nil {
+		return nil, err
 	}
 	scan, err := job.scanOf(ctx, h, r.Guest)
 	job.beforePivot = func() error {

@@ -69,6 +69,13 @@ type Own struct {
 	Merging bool `json:"merging,omitempty"`
 	// Mixed means that a merge has begun. The image alone is then neither old nor new, and must not be booted.
 	Mixed bool `json:"mixed,omitempty"`
+
+	// Repaired is the version of a file since its repair, or at the start of that while Repairing. Version still names its data.
+	Repaired  wire.BaseVersion `json:"repaired,omitzero"`
+	Repairing bool             `json:"repairing,omitempty"`
+	// Checked means that the metadata of a set-aside qcow2 image is sound. Damage says why it is not.
+	Checked bool   `json:"checked,omitempty"`
+	Damage  string `json:"damage,omitempty"`
 }
 
 // Is reports whether path is one of the image's names.

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -21,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // An image that a guest has left is set aside, so that a backup job, a restore or an old definition fails instead of
@@ -193,34 +195,45 @@ func (o Own) removeLinkBack(ctx context.Context) error {
 // freeze flushes an image at its set-aside name, records what it contains, and then protects a device from writes. A
 // QEMU that was killed has not flushed it, and a replica must not rely on data that a power cut would take back.
 func (e *ownEdit) freeze(ctx context.Context, o *Own) error {
-	err := changeStorage(ctx, o.Aside, func() error {
-		_, err := readImage(o.Aside, func(f *os.File) (any, error) { return nil, f.Sync() })
-		return err
-	})
-	if err != nil {
+	if err := flushImage(ctx, o.Aside); err != nil {
 		return err
 	}
-
-	if o.Block {
-		o.Samples, err = readStorage(ctx, o.Aside, func() (map[int64]uint32, error) { return readImage(o.Aside, sampleSums) })
-		o.Samples = nilIfEmpty(o.Samples)
-	} else {
-		o.Version, err = versionOfBase(ctx, o.Aside)
+	now, err := o.dataVersion(ctx)
+	if err == nil {
+		err = o.sample(ctx)
 	}
 	if err != nil {
 		return err
 	}
+	if !baseFits(baseRecord(o.Version, false), now) {
+		o.Repaired = wire.BaseVersion{}
+	}
 
-	o.IsAside, o.Stamp, o.Merging, o.Boot = true, rand.Text(), false, ""
+	o.Version, o.IsAside, o.Stamp, o.Merging, o.Boot, o.Checked = now, true, rand.Text(), false, "", false
 	if err := e.save(); err != nil {
 		return err
 	}
 	return e.protect(ctx, o)
 }
 
+func flushImage(ctx context.Context, path string) error {
+	return changeStorage(ctx, path, func() error {
+		_, err := readImage(path, func(f *os.File) (any, error) { return nil, f.Sync() })
+		return err
+	})
+}
+
+func (o *Own) sample(ctx context.Context) (err error) {
+	if o.Block {
+		o.Samples, err = readStorage(ctx, o.Aside, func() (map[int64]uint32, error) { return readImage(o.Aside, sampleSums) })
+		o.Samples = nilIfEmpty(o.Samples)
+	}
+	return err
+}
+
 // protect makes a set-aside device read-only, once in each boot, so that its owner can undo that.
 func (e *ownEdit) protect(ctx context.Context, o *Own) error {
-	if !o.Block || o.Merging || o.Boot == storage.BootID() {
+	if !o.Block || o.Merging || o.Repairing || o.Boot == storage.BootID() {
 		return nil
 	}
 	recognizable := o.ID.Distinct() || len(o.Samples) > 0 // After a reboot, its name may lead to another device.
@@ -270,7 +283,7 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 		return storageid.Answer{State: storageid.Changed, Err: fmt.Errorf("%s is not set aside", o.Path)}
 	case o.onNetwork():
 		return storageid.Answer{Err: fmt.Errorf("%s cannot be examined: %s", o.Path, o.Unfit)}
-	case o.Merging:
+	case o.Merging, o.Block && o.Repairing:
 		return o.resolve(ctx, o.Aside)
 	case o.Block:
 		if answer := o.resolve(ctx, o.Aside); answer.State != storageid.Present {
@@ -287,7 +300,7 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 		return storageid.Answer{State: storageid.Present}
 	}
 
-	switch now, err := versionOfBase(ctx, o.Aside); {
+	switch now, err := o.dataVersion(ctx); {
 	case errors.Is(err, fs.ErrNotExist): // It may have been deleted, or its storage may not be mounted.
 		if answer := o.resolve(ctx, o.Aside); answer.State != storageid.Present {
 			return answer
@@ -295,7 +308,7 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 		return storageid.Answer{Err: err}
 	case err != nil:
 		return storageid.Answer{Err: err}
-	case !baseFits(storage.BaseRecord{BaseVersion: o.Version}, now):
+	case !baseFits(baseRecord(o.Version, false), now):
 		return changed
 	}
 	return storageid.Answer{State: storageid.Present}
@@ -316,11 +329,15 @@ func (o Own) sampleAt(ctx context.Context, offset int64) (uint32, error) {
 	})
 }
 
-// BeginMerge must succeed before anything writes to a disk's set-aside image. It fails if that has changed.
+// BeginMerge must succeed before anything writes to a disk's set-aside image. It fails if that has changed, is dirty or
+// is known to be damaged.
 func BeginMerge(ctx context.Context, h *virt.Host, uuid, target string) error {
 	return editImage(ctx, h, uuid, target, func(e *ownEdit, o *Own) (err error) {
-		if err := o.Check(ctx).Err; err != nil {
+		if err := cmp.Or(o.Check(ctx).Err, o.Damaged()); err != nil {
 			return err
+		}
+		if dirty, err := o.isDirty(ctx); dirty || err != nil {
+			return cmp.Or(err, errNotClosed)
 		}
 		if o.ID, err = storageid.Identify(ctx, o.Aside); err != nil { // Its storage may have been copied.
 			return err
@@ -369,6 +386,7 @@ func GiveBack(ctx context.Context, h *virt.Host, uuid, target string) (path stri
 
 func (o *Own) markInUse() {
 	o.IsAside, o.Merging, o.Mixed, o.Stamp, o.Samples, o.Boot = false, false, false, "", nil, ""
+	o.Repaired, o.Repairing, o.Checked, o.Damage = wire.BaseVersion{}, false, false, ""
 	if o.Name == "" {
 		o.Aside = ""
 	}
@@ -468,6 +486,9 @@ func (e *ownEdit) reclaim(ctx context.Context, o *Own) error {
 		}
 	}
 
+	if o.Repairing && errors.Is(checkUnlocked(ctx, o.Aside), ErrImageInUse) {
+		return ErrRepairing
+	}
 	if o.Mixed {
 		return errors.New("a merge into it is unfinished, so it is corrupt without its overlay")
 	}
@@ -497,7 +518,7 @@ func (e *ownEdit) reclaim(ctx context.Context, o *Own) error {
 // OverlaysOn returns the overlays in a guest's copies that lie on a set-aside image. It omits those that are known to
 // have been made for an earlier version of it.
 func OverlaysOn(ctx context.Context, h *virt.Host, uuid string, o Own) ([]string, error) {
-	now, unknown := versionOfBase(ctx, o.Aside)
+	now, unknown := o.dataVersion(ctx)
 	return storageid.Once(ctx, storageid.WorkPatience, "find the overlays on "+o.Aside, func() (found []string, _ error) {
 		files, err := findFiles(h.Images.Own, "*."+uuid, "*", "*.qcow2")
 		for _, path := range files {

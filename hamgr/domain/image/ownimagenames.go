@@ -19,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/safepath"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/internal/wait"
 )
 
 // This file renames a guest's own images, and makes devices read-only. It keeps no record; see ownimageaside.go.
@@ -245,6 +246,15 @@ var queryLock = func(f *os.File, lock *unix.Flock_t) error { return unix.FcntlFl
 // of other hosts.
 func checkUnlocked(ctx context.Context, path string) error {
 	return checkLock(ctx, path, unix.Flock_t{Type: unix.F_WRLCK})
+}
+
+// awaitUnlocked is checkUnlocked, but waits for a QEMU that is exiting.
+func awaitUnlocked(ctx context.Context, path string) (err error) {
+	wait.Within(ctx, storagePatience, drainPoll, func() bool {
+		err = checkUnlocked(ctx, path)
+		return err == nil
+	})
+	return err
 }
 
 // checkLock returns ErrImageInUse if another program has a lock on an image that conflicts with the given one.

@@ -213,6 +213,7 @@ func TestFailedMergeLeavesAStoppedGuestOnItsOverlay(t *testing.T) {
 	merge := func() error { return MergeOff(t.Context(), g.host, "mover", "vda", nil) }
 	wantError(t, merge(), "not supported") // The test driver has no QEMU.
 
+	replaceForTest(t, &queryBase, func(context.Context, guestHost, string, string) (baseState, error) { return baseState{}, nil })
 	standIn := uuid.NewSHA1(uuid.NameSpaceOID, []byte(virt.StandInName(g.note.UUID)))
 	makeUnreadable(t, appArmorProfiles+"/libvirt-"+standIn.String()+".files")
 	wantError(t, merge(), "is a directory")

@@ -49,7 +49,26 @@ func growPaused(d resizable, target string, bytes uint64) error {
 
 // MergeOff is Return.Run for one disk of a guest that is off. Errors: ErrStarted.
 func MergeOff(ctx context.Context, h *virt.Host, name, target string, progress func(done, total uint64)) error {
+	i, err := h.Inspect(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := SettleBeforeStart(ctx, h, name, i.UUID); err != nil {
+		return err
+	}
 	return withStandIn(ctx, h, name, target, func(ctx context.Context, s *standIn) error {
+		overlays, err := ownOverlays(ctx, h, s.guest)
+		if err != nil {
+			return err
+		}
+		for _, o := range overlays {
+			if o.target != target {
+				continue
+			}
+			if err := o.checkSound(ctx, h, i.UUID, s.name); err != nil {
+				return fmt.Errorf("cannot merge into %s: %w", o.own.Path, err)
+			}
+		}
 		return s.merge(ctx, func(o ownOverlay) error {
 			if err := allowWritesInAppArmor(ctx, s.uuid, o.base); err != nil {
 				return err
