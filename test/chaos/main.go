@@ -3,9 +3,9 @@
 // promise was kept for each guest: that no frame left too early or from a host that was not to
 // emit (test/commit), that all answers are those of one ledger (porcupine), that the guest's disk has all that
 // it has called written and is what its memory knows, and that the guest answers and is protected again once the
-// faults are over. It also compares each replica's disks with the guest's, and checks that no outage, failover or
-// reboot exceeded the limits of package availability. A guest must leave a failed part of its host, and must not move
-// without a reason. Nor may it be worse off than an unprotected twin beside it.
+// faults are over. It also compares each replica's disks with the guest's, has qemu-img check the images, and checks that
+// no outage, failover or reboot exceeded the limits of package availability. A guest must leave a failed part of its
+// host, and must not move without a reason. Nor may it be worse off than an unprotected twin beside it.
 //
 // The command hamgr chaos does the same to a real cluster.
 //
@@ -13,7 +13,7 @@
 //
 //	the lab       world.go, setup.go, large.go, swap.go
 //	faults        schedule.go, inject.go, script.go, device.go, storage.go, port.go, ending.go
-//	safety        judge.go, history.go, durability.go, ioerrors.go, replica.go, readback.go
+//	safety        judge.go, history.go, durability.go, ioerrors.go, replica.go, readback.go, images.go
 //	availability  availability.go, silence.go, departure*.go, moves.go, twin.go
 //	results       verdict.go, unjudged.go, report.go
 package main

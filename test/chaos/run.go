@@ -109,6 +109,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	if err != nil {
 		return v, err
 	}
+	w.judgeImages(ctx, &v, why)
 	w.compareReplicas(ctx, &v, why)
 	if errors.Join(why...) == nil {
 		w.awaitRepair(ctx, &v)

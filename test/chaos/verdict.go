@@ -47,6 +47,7 @@ type fate struct {
 	Revived    bool                `json:"revived,omitempty"` // it had to be started manually
 
 	Compared uint64 `json:"compared_bytes,omitempty"` // of its disks, with the replica
+	Images   int    `json:"checked_images,omitempty"` // that have passed qemu-img check
 
 	SilenceMS     float64   `json:"silence_ms"` // the part of the longest outage that counts against the limit
 	harmless      int       // how many of the violations have left the guest undamaged

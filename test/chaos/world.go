@@ -35,6 +35,8 @@ type world struct {
 	twins   bool          // see options
 	setup   setup
 
+	failedDisks []string // the hosts on which a storage fault may have damaged images
+
 	footprints testbed.Footprints // before the first protection; nil if the hosts have their own kernels
 }
 

@@ -28,6 +28,7 @@ func (c *cluster) check(ctx context.Context) error {
 				c.eachGuest(ctx, c.checkDefinedDisks), c.eachGuest(ctx, c.checkOwnImages), c.checkKeptDisks(ctx),
 				inParallel(c.bed.Nodes(), func(host string) error { return c.checkHost(ctx, host) }))
 		}),
+		c.checkImages(ctx),
 	)
 }
 

@@ -45,6 +45,11 @@ func (c *cluster) create(ctx context.Context, g *guest) error {
 		g.name, text)
 }
 
+// createVolume makes the request that virt-install makes for a new image.
+const createVolume = `echo "<volume><name>%s</name><capacity unit='MiB'>%d</capacity><allocation>0</allocation><target>
+<format type='qcow2'/><features><lazy_refcounts/></features></target></volume>" >/root/volume.xml
+virsh -q vol-create %s /root/volume.xml --prealloc-metadata`
+
 // createDisk creates a disk of a kind on the guest's host, and points the definition of the disk at it.
 func (c *cluster) createDisk(ctx context.Context, g *guest, kind diskKind, disk *libvirtxml.DomainDisk) error {
 	name := g.name + "-" + disk.Target.Dev
@@ -57,16 +62,16 @@ func (c *cluster) createDisk(ctx context.Context, g *guest, kind diskKind, disk 
 	switch kind {
 	case backingChain:
 		top := filepath.Join(filepath.Dir(path), name+".qcow2")
-		script += fmt.Sprintf("; qemu-img create -q -f qcow2 -F raw -b %s %s", path, top)
+		script += fmt.Sprintf("; qemu-img create -q -f qcow2 -o lazy_refcounts=on -F raw -b %s %s", path, top)
 		disk.Driver.Type, disk.Source.File.File = "qcow2", top
 		g.userImages[g.host] = append(g.userImages[g.host], top)
 	case thinFile:
 		path, disk.Driver.Type = strings.TrimSuffix(path, ".raw")+".qcow2", "qcow2"
 		disk.Source.File.File = path
-		script = fmt.Sprintf("qemu-img create -q -f qcow2 %s %dM", path, kind.sizeMiB())
+		script = fmt.Sprintf("qemu-img create -q -f qcow2 -o lazy_refcounts=on %s %dM", path, kind.sizeMiB())
 	case poolVolume:
 		path, disk.Driver.Type = filepath.Join(testbed.PoolDir(volumePool), name), "qcow2"
-		script = fmt.Sprintf("virsh -q vol-create-as %s %s %dM --format qcow2", volumePool, name, diskMiB)
+		script = fmt.Sprintf(createVolume, name, diskMiB, volumePool)
 		disk.Source.File, disk.Source.Volume = nil, &libvirtxml.DomainDiskSourceVolume{Pool: volumePool, Volume: name}
 	case blockDevice:
 		device, err := c.loopDevice(filepath.Join(c.bed.Out, name+".img"))

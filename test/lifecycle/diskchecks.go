@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // checkLabels repeats the comparison, because the guest needs a moment to notice a new disk.
@@ -86,4 +88,17 @@ func findLabels(labels []string, files map[string][]string, listing string) erro
 		}
 	}
 	return nil
+}
+
+// checkImages has qemu-img check all qcow2 images: those of the owner, the overlays and the backups.
+func (c *cluster) checkImages(ctx context.Context) error {
+	return inParallel(c.bed.Nodes(), func(host string) error {
+		dirs := []string{imageDir, testbed.DiskDir, testbed.PoolDir(volumePool), testbed.PoolDir(filePool)}
+		if host == "h1" {
+			dirs = append(dirs, shareDir)
+		}
+		images, err := c.bed.CheckImages(ctx, host, nil, dirs...)
+		c.log.Printf("%s: %d images have passed qemu-img check", host, images)
+		return err
+	})
 }

@@ -33,7 +33,7 @@ func newGuest(r *Rig, i int, host string, disk bool) *Guest {
 	g := image.Guest{Name: fmt.Sprint("g", i+1), MemoryMiB: 128, MAC: a.MAC, IP: a.IP, IP6: a.IP6, NICs: []image.NIC{nic(1)}, Pvpanic: true, Sleeps: true}
 	g.ModernVirtio = i == 0 // Each campaign keeps one guest with virtio 1.0.
 	if disk {
-		g.Disks = []image.Disk{{Format: []string{"qcow2", "raw"}[i%2]}}
+		g.Disks = []image.Disk{{Format: []string{"qcow2", "raw"}[i%2], ExactRefcounts: i > 0}}
 	}
 	return &Guest{Guest: g, First: host, rig: r}
 }

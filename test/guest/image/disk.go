@@ -19,6 +19,10 @@ type Disk struct {
 	SizeMiB int    // 0: 256
 	Idle    bool   // the guest neither writes nor checks it
 
+	// ExactRefcounts makes a qcow2 image as qemu-img does by default. Otherwise it has lazy refcounts, like those of
+	// virt-install. It never has their preallocated metadata, with which the guest would rarely allocate a cluster.
+	ExactRefcounts bool
+
 	Source *libvirtxml.DomainDiskSource // an existing image, such as a network disk, in place of File
 }
 
@@ -71,7 +75,7 @@ func (g Guest) MakeDisks(dir string) (made, wanted []string, err error) {
 		size := int64(d.SizeMiB) << 20
 		var head []byte
 		if d.Format == "qcow2" {
-			head = emptyQcow2(uint64(size))
+			head = emptyQcow2(uint64(size), !d.ExactRefcounts)
 			size = int64(len(head))
 		}
 		if err := errors.Join(os.WriteFile(file, head, 0o644), os.Truncate(file, size)); err != nil {
@@ -85,7 +89,7 @@ func (g Guest) MakeDisks(dir string) (made, wanted []string, err error) {
 // emptyQcow2 is an image without data, as QEMU's docs/interop/qcow2.rst describes it: hosts with QEMU need
 // not have qemu-img. Its clusters are the header, the table of reference counts, the counts of the first
 // clusters, and the first table of the mapping, which has no entry yet.
-func emptyQcow2(size uint64) []byte {
+func emptyQcow2(size uint64, lazyRefcounts bool) []byte {
 	const (
 		clusterBits = 16
 		cluster     = 1 << clusterBits
@@ -104,6 +108,9 @@ func emptyQcow2(size uint64) []byte {
 	be.PutUint32(image[56:], 1)                              // its clusters
 	be.PutUint32(image[96:], 4)                              // a count has 1<<4 bits
 	be.PutUint32(image[100:], 104)                           // length of the header
+	if lazyRefcounts {
+		be.PutUint64(image[80:], 1) // the compatible features
+	}
 	be.PutUint64(image[cluster:], 2*cluster)
 	for i := range clusters {
 		be.PutUint16(image[2*cluster+2*i:], 1)

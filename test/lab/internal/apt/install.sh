@@ -32,6 +32,7 @@ find_missing() {
     have ip || want iproute2
     have debootstrap || want debootstrap
     have mmdebstrap || want mmdebstrap
+    have qemu-img || want qemu-utils
     # Without the keyring and gpgv, debootstrap cannot verify what it downloads.
     [ -e "$keyrings/debian-archive-keyring.gpg" ] || want debian-archive-keyring
     have_current_key || want debian-archive-keyring

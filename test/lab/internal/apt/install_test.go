@@ -19,7 +19,7 @@ const (
 	keyring    = "usr/share/keyrings/debian-archive-keyring.gpg"
 	currentKey = "usr/share/keyrings/debian-archive-bookworm-automatic.gpg"
 	buildFiles = "bin/gcc bin/pkg-config usr/include/libvirt/libvirt.h "
-	labFiles   = "bin/gcc bin/ip bin/debootstrap bin/mmdebstrap bin/gpgv etc/ssl/certs/ca-certificates.crt "
+	labFiles   = "bin/gcc bin/ip bin/debootstrap bin/mmdebstrap bin/qemu-img bin/gpgv etc/ssl/certs/ca-certificates.crt "
 	testFiles  = "bin/nft bin/mkfs.xfs bin/mkfs.btrfs "
 )
 
@@ -78,7 +78,7 @@ func TestInstallScript(t *testing.T) {
 		{
 			name: "an empty machine", release: debian, groups: "build lab ansible",
 			wantCalls: "update\ninstall gcc libc6-dev pkg-config libvirt-dev iproute2 debootstrap mmdebstrap " +
-				"debian-archive-keyring gpgv ca-certificates ansible-core openssh-client",
+				"qemu-utils debian-archive-keyring gpgv ca-certificates ansible-core openssh-client",
 		},
 		{
 			name: "Ubuntu lacks the keyring", release: ubuntu, groups: "lab", files: labFiles,

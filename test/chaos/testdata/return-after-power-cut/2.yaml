@@ -1,0 +1,1 @@
+- {fault: guest-balanced, on: other, lasts: 1s}
