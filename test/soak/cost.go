@@ -52,7 +52,10 @@ var slowTests = map[cost][]string{
 		"TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},
-	slowedDown: {"TestDebianGuest", "TestPostgresRestarted", "TestSlowedGuest", "TestTunedDebian"},
+	slowedDown: {
+		"TestDebianGuest", "TestDebianReturnsInBufferMode", "TestDebianReturnsInRestartMode", "TestPostgresRestarted",
+		"TestSlowedGuest", "TestTunedDebian",
+	},
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
 		"TestGuestKeepsItsImageWithAppArmor", "TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff",

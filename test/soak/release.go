@@ -25,6 +25,8 @@ var releaseList = []string{
 
 	"TestDebianOutlivesSwitchAndHost ./test/testbed", // PostgreSQL in buffer mode
 	"TestPostgresRestarted ./test/testbed",
+	"TestDebianReturnsInBufferMode ./test/testbed",
+	"TestDebianReturnsInRestartMode ./test/testbed",
 	"TestWindowsHardware ./test/testbed",
 	"TestUEFIVariablesAreCheckpointed ./test/testbed",
 	"TestUEFIRestarted ./test/testbed",

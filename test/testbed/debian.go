@@ -19,7 +19,14 @@ import (
 )
 
 // virtInstall makes a guest as an administrator does, with all defaults but the network.
-const virtInstall = "virt-install --osinfo debian13 --import --disk /var/lib/libvirt/images/debian.qcow2 --network bridge=br0 --noautoconsole --name debian"
+const virtInstall = "virt-install --osinfo debian13 --import --disk " + debianImage + ",size=3 --network bridge=br0 --noautoconsole --name debian"
+
+const (
+	debianImage = "/var/lib/libvirt/images/debian.qcow2"
+	// installDebian lets virt-install create its default image, and then fills that in place of an installer.
+	installDebian = virtInstall + " --noreboot && qemu-img convert -n --target-is-zero -O qcow2 " + lab.DebianDisk + " " +
+		debianImage + " && virsh -q start debian"
+)
 
 // Tune contains commands for StartDebian that shorten the guest's pauses. They run early in its boot.
 var Tune = []string{"hamgr tune debian --yes", "virsh destroy debian", "virsh start debian"}
@@ -44,7 +51,7 @@ func (b *Bed) StartDebian(ctx context.Context, say func(what string), first ...s
 		return err
 	}
 	say(virtInstall)
-	if _, err := b.Run(ctx, "h1", "cp "+lab.DebianDisk+" /var/lib/libvirt/images/ && "+virtInstall); err != nil {
+	if _, err := b.Run(ctx, "h1", installDebian); err != nil {
 		return err
 	}
 	for _, command := range first {
@@ -271,8 +278,7 @@ func Pgbench(clients, seconds int) string {
 	return fmt.Sprintf("/opt/debian/pgbench -n -h %s -U postgres -c %d -T %d bench 2>&1", lab.DebianIP, clients, seconds)
 }
 
-// checkDatabase compares the database with what a client was told, and has PostgreSQL check its files: all
-// indexes and, while it does not run, the checksum of each page.
+// checkDatabase compares the database with what a client was told, and has PostgreSQL check its files.
 func (b *Bed) checkDatabase(ctx context.Context, records int) error {
 	out, err := b.InDebian(ctx, `su postgres -c "psql -qAtc 'select count(*) >= `+fmt.Sprint(records)+` and count(*) = max(n) from record'"`)
 	if err != nil {
@@ -281,7 +287,12 @@ func (b *Bed) checkDatabase(ctx context.Context, records int) error {
 	if strings.TrimSpace(out) != "t" {
 		return fmt.Errorf("the client knows of %d rows, and not all are there: %s", records, out)
 	}
-	_, err = b.InDebian(ctx, `su postgres -c "/usr/lib/postgresql/*/bin/pg_amcheck --all --install-missing --heapallindexed" && systemctl stop 'postgresql*' &&
+	return b.checkDatabaseFiles(ctx)
+}
+
+// checkDatabaseFiles has PostgreSQL check all indexes and, while it does not run, the checksum of each page.
+func (b *Bed) checkDatabaseFiles(ctx context.Context) error {
+	_, err := b.InDebian(ctx, `su postgres -c "/usr/lib/postgresql/*/bin/pg_amcheck --all --install-missing --heapallindexed" && systemctl stop 'postgresql*' &&
 su postgres -c "/usr/lib/postgresql/*/bin/pg_checksums --check -D /var/lib/postgresql/*/main" && systemctl start postgresql`)
 	if err != nil {
 		return fmt.Errorf("PostgreSQL does not find its files in order: %w", err)

@@ -96,25 +96,45 @@ func duringPgbench(t *testing.T, b *Bed, disturb func()) {
 	}
 
 	before := committed()
-	var report strings.Builder
-	pgbench := b.Host("client").Command(t.Context(), "sh", "-c",
-		"echo $$ >/run/pgbench.pid; exec timeout 20m env "+pgbenchProgram+" -n -N -c 4 -T 900 postgres")
-	pgbench.Stdout, pgbench.Stderr = &report, &report
-	must(t, pgbench.Start())
+	stop := startPgbench(t, b, "-c 4")
 	progress()
 	disturb()
 	progress()
 
-	// SIGALRM tells pgbench that its time is up. It fails if one of its clients has lost its connection.
-	onHost(t, b, "client", "pkill -ALRM -P $(cat /run/pgbench.pid)")
-	err = pgbench.Wait()
-	total := pgbenchTotal.FindStringSubmatch(report.String())
-	if err != nil || total == nil {
-		t.Fatalf("got error %v from pgbench, want its report:\n%s", err, &report)
+	confirmed, err := stop()
+	must(t, err)
+	if got := committed() - before; got != confirmed {
+		t.Fatalf("got %d transactions in the database, want the %d that pgbench has completed", got, confirmed)
 	}
-	if got := strconv.Itoa(committed() - before); got != total[1] {
-		t.Fatalf("got %s transactions in the database, want the %s that pgbench has completed", got, total[1])
-	}
-	t.Logf("the database has all %s transactions", total[1])
+	t.Logf("the database has all %d transactions", confirmed)
 	must(t, database.close())
+}
+
+// startPgbench returns a function that stops pgbench, and returns the number of its confirmed transactions. Its error
+// means that a client has lost its connection. The keepalives let a client notice that the guest has rebooted.
+func startPgbench(t *testing.T, b *Bed, options string) (stop func() (confirmed int, err error)) {
+	t.Helper()
+	const database = "'dbname=postgres keepalives_idle=5 keepalives_interval=5 keepalives_count=120'"
+	var report strings.Builder
+	pgbench := b.Host("client").Command(t.Context(), "sh", "-c",
+		"echo $$ >/run/pgbench.pid; exec timeout 40m env "+pgbenchProgram+" -n -N -T 1800 "+options+" "+database)
+	pgbench.Stdout, pgbench.Stderr = &report, &report
+	must(t, pgbench.Start())
+
+	return func() (int, error) {
+		t.Helper()
+		// SIGALRM tells pgbench that its time is up. It has already exited if it has no client left.
+		onHost(t, b, "client", "pkill -ALRM -P $(cat /run/pgbench.pid) || true")
+		failure := pgbench.Wait()
+		total := pgbenchTotal.FindStringSubmatch(report.String())
+		if total == nil {
+			t.Fatalf("got error %v from pgbench, want its report:\n%s", failure, &report)
+		}
+		confirmed, err := strconv.Atoi(total[1])
+		must(t, err)
+		if failure != nil {
+			return confirmed, fmt.Errorf("pgbench: %w:\n%s", failure, &report)
+		}
+		return confirmed, nil
+	}
 }
