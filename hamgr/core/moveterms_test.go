@@ -120,7 +120,7 @@ func TestWhenConsentEnds(t *testing.T) {
 	}
 }
 
-// inAnOldLog adds a node of level 13, the last that ran beside nodes below MinLevel.
+// inAnOldLog adds a node of level 13, the last that ran beside all older nodes.
 var inAnOldLog = registerAt("h9", "old/13")
 
 func registerAt(host, runID string) Command {
