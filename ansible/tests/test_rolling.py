@@ -115,11 +115,6 @@ class Drain(unittest.TestCase):
         self.assertEqual(reboot_broken_rules({"rc": 0, "stdout": "{}"}), [])
         self.assertEqual(reboot_broken_rules({"rc": 5, "stderr": "no leader"}), ["cannot be predicted: no leader"])
 
-    def test_older_hosts_get_only_their_own_flags(self):
-        self.assertEqual(reboot_drain_flags({"plan": self.PLAN}, False), ["--until-restart", "--wait"])
-        self.assertEqual(reboot_drain_flags({}, False), [])
-        self.assertEqual(reboot_consent_flags({"plan": self.PLAN}), [])
-
     def test_consent_is_that_of_the_shown_plan(self):
         guests = {"a": {"sync": True}, "b": {"reboot": True, "no_replica": True}}
         self.assertEqual(

@@ -4596,8 +4596,6 @@ components:
           type:
             - object
             - "null"
-        awaits_trial:
-          type: boolean
         blocks:
           items:
             $ref: '#/components/schemas/Block'
@@ -5032,8 +5030,6 @@ components:
           type:
             - object
             - "null"
-        awaits_trial:
-          type: boolean
         blocks:
           items:
             $ref: '#/components/schemas/Block'

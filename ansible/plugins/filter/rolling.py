@@ -181,17 +181,14 @@ def reboot_returns(status, origins):
 def reboot_drain_flags(first, solo):
     """Returns the flags that decide what the drain does, given the dry run without them. Its staying guests leave too.
 
-    The output of hamgr drain has no consent if a node is too old to enforce that. Only a drain that waits for no guest
-    can empty the host then. Stopped guests stay. Only a hamgr that would move them has the flag for that.
+    Stopped guests stay on the host.
     """
     plan = first.get("plan") or []
     staying = [g["domain"] for g in plan if g.get("stays") and not g.get("off")]
     if solo:
         return ["--until-restart"]
-    if "consent" in first:
-        keep = ["--keep-stopped"] if any(g.get("off") for g in plan) else []
-        return keep + [f"--allow-no-replica={name}" for name in staying]
-    return ["--until-restart", "--wait"] if staying else []
+    keep = ["--keep-stopped"] if any(g.get("off") for g in plan) else []
+    return keep + [f"--allow-no-replica={name}" for name in staying]
 
 
 def reboot_broken_rules(dry_run):
@@ -204,8 +201,6 @@ def reboot_broken_rules(dry_run):
 
 def reboot_consent_flags(shown):
     """Returns the flags that limit a drain to the harm that a dry run has announced."""
-    if "consent" not in shown:
-        return []
     flags = ["--only-allowed"]
     for name, harm in sorted(shown["consent"].get("guests", {}).items()):
         flags += [f"--allow-{kind.replace('_', '-')}={name}" for kind in ("reboot", "no_replica") if harm.get(kind)]

@@ -18,7 +18,7 @@ type Needs = apiv1.Needs
 // NeedsOf returns the needs of a guest on this host. Unless copyShared is set, its disks on shared storage
 // are described as they will be with overlays. It fails while another block job, such as a backup, is running.
 func NeedsOf(ctx context.Context, h *virt.Host, i virt.Info, copyShared bool) (n Needs, err error) {
-	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion, AwaitsTrial: true}
+	n = Needs{XML: i.XML, QEMUVersion: i.QEMUVersion}
 	n.Disks, err = replicatedDisks(ctx, h, i, copyShared)
 	if err != nil {
 		return n, err

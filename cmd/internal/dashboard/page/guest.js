@@ -35,7 +35,7 @@ export function guestQuestions(name) {
     question('failovers', () => get(guestPath(name) + '/failovers'), {stamp: owner}),
     question('tuning', () => (hasPauses(find(name)) ? get(`/v1/guests/${encodeURIComponent(name)}/tuning`) : null)),
     question('history', () => get('/v1/history?domain=' + encodeURIComponent(name))),
-    eventsQuestion('domain', name, (e) => e.domain === name),
+    eventsQuestion('domain', name),
   ];
 }
 

@@ -15,7 +15,7 @@ const shown = 60; // names
 
 export const hostDeaths = question('deaths', () => get('/v1/if-dead', 20000), {dear: true});
 
-export const hostQuestions = (name) => [hostDeaths, eventsQuestion('node', name, (e) => e.node === name || e.target === name)];
+export const hostQuestions = (name) => [hostDeaths, eventsQuestion('node', name)];
 
 function names(guests) {
   const item = (g) =>

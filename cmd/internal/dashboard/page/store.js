@@ -33,9 +33,9 @@ export function question(name, ask, {of, stamp, dear} = {}) {
 }
 
 // eventsQuestion asks for the events of one guest or host, because known.events has only the newest of the cluster.
-// filter is domain or node. Nodes below level 14 ignore it, so concerns must select the same events.
-export const eventsQuestion = (filter, name, concerns) =>
-  question('events', async () => (await get(`/v1/events?${filter}=${encodeURIComponent(name)}`)).filter(concerns).reverse());
+// filter is domain or node.
+export const eventsQuestion = (filter, name) =>
+  question('events', async () => (await get(`/v1/events?${filter}=${encodeURIComponent(name)}`)).reverse());
 
 // findGuest returns the status of a protected guest.
 export const findGuest = (name) => known.status?.protections.find((p) => p.domain === name);
