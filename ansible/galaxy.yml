@@ -1,6 +1,6 @@
 namespace: hamgr
 name: hamgr
-version: 1.6.0
+version: 1.7.0
 readme: README.md
 authors: [The hamgr authors]
 description: Installs and maintains hamgr, which provides fault tolerance and high availability for KVM guests.

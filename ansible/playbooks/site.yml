@@ -22,7 +22,7 @@
         hamgr_checked: true
       tags: [install]
 
-# One host at a time, because each host is drained before hamgr is restarted on it.
+# One host at a time, because a host's guests have no replica while hamgr restarts on it.
 - name: Perform a rolling restart
   hosts: "{{ hamgr_group | default('hamgr') }}"
   become: true

@@ -47,6 +47,27 @@ MEMBERS = [
 ]
 
 
+PROGRAM, SETTINGS = "/usr/bin/hamgr", "/etc/hamgr/hamgr.yaml"
+
+
+def reloaded(*need_restart):
+    return {"rc": 0, "stdout": json.dumps({"need_restart": need_restart})}
+
+
+# Each case has the changed files, the result of the reload, and whether hamgr is restarted and the host drained.
+RESTARTS = [
+    ([], {"skipped": True}, False, False),
+    ([SETTINGS], reloaded(), False, False),
+    ([SETTINGS], reloaded("epoch"), True, True),
+    ([SETTINGS], {"rc": 5, "stdout": ""}, True, True),
+    ([PROGRAM], {"skipped": True}, True, False),
+    ([PROGRAM, SETTINGS], reloaded(), True, False),
+    ([PROGRAM, SETTINGS], reloaded("epoch"), True, False),
+    ([PROGRAM, SETTINGS], {"rc": 1, "stdout": '{"error": {"detail": "invalid-config"}}'}, True, False),
+    ([PROGRAM, SETTINGS], reloaded("disk_dir"), True, True),
+]
+
+
 def find(file, name):
     return next(t for t in yaml.safe_load((TASKS / file).read_text()) if t["name"] == name)
 
@@ -56,6 +77,14 @@ def tasks(stub_dir):
     for members, count in MEMBERS:
         variables = {"hamgr_taken": taken, "hamgr_members": members, "hamgr_self": {"name": "h1"}}
         yield {"ansible.builtin.assert": {"that": f"hamgr_taken | length == {count}"}, "vars": variables}
+
+    restart = find("restart.yml", "Restart hamgr")
+    drain = next(t for t in restart["block"] if t["name"] == "Move the host's guests away")
+    for files, reload, restarts, drains in RESTARTS:
+        variables = {"hamgr_newer": {"stdout": "\n".join(files), "stdout_lines": files}, "hamgr_reloaded": reload}
+        for conditions, want in (restart["when"], restarts), (restart["when"] + [drain["when"]], drains):
+            condition = " and ".join(f"({c})" for c in conditions)
+            yield {"ansible.builtin.assert": {"that": f"({condition}) == {want}"}, "vars": variables}
 
     for case, ((file, name), responses, fails) in CASES.items():
         task = find(file, name)
@@ -75,6 +104,7 @@ class Results(unittest.TestCase):
             (work / "hamgr").write_text(STUB)
             (work / "hamgr").chmod(0o755)
             variables = {
+                **yaml.safe_load((TASKS.parent / "vars/main.yml").read_text()),
                 "ansible_python_interpreter": "{{ ansible_playbook_python }}",
                 "hamgr_managers": 3,
                 "hamgr_nodes": {"stdout": nodes("h1", "h2")},

@@ -22,8 +22,6 @@ type ansible struct {
 	pack  string
 
 	witness string // the package of the last host, if that is a witness
-
-	oldRelease bool // the hosts are installed with a release that lacks the setting accept
 }
 
 // newAnsible installs the collection as its README says, and lets it reach the hosts over ssh.
@@ -81,11 +79,7 @@ func (a *ansible) inventory(hosts []string, pack string) error {
 // would wait for 15 minutes on a shared connection to a host that has lost power.
 func (a *ansible) write(group string, entries []string, pack string) error {
 	pack, err := filepath.Abs(pack)
-	accept := `, "accept": ["clock"]` // The guests have no agent.
-	if a.oldRelease {
-		accept = ""
-	}
-	// The hosts use this machine's kernel, so ProbeESP answers for them too.
+	// The hosts use this machine's kernel, so ProbeESP answers for them too. The guests have no agent.
 	text := fmt.Sprintf(`%s:
   hosts:
     %s
@@ -94,8 +88,8 @@ func (a *ansible) write(group string, entries []string, pack string) error {
     ansible_ssh_private_key_file: %s/key
     ansible_ssh_common_args: -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o ServerAliveInterval=5 -o ServerAliveCountMax=6
     hamgr_package: %s
-    hamgr_settings: '{"inspector_url": "http://10.77.0.100:12345", "encrypt_input": %v, "shared_storage": ["%s"]%s}'
-`, group, strings.Join(entries, "\n    "), a.dir, pack, input.ProbeESP() == nil, testbed.SharedStorage, accept)
+    hamgr_settings: '{"inspector_url": "http://10.77.0.100:12345", "encrypt_input": %v, "shared_storage": ["%s"], "accept": ["clock"]}'
+`, group, strings.Join(entries, "\n    "), a.dir, pack, input.ProbeESP() == nil, testbed.SharedStorage)
 	if err == nil {
 		err = os.WriteFile(filepath.Join(a.dir, "hosts.yml"), []byte(text), 0o600)
 	}

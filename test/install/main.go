@@ -124,7 +124,6 @@ func run(ctx context.Context, r *report, out, old, next string) error {
 	if err != nil {
 		return err
 	}
-	a.oldRelease = !knows("accept")
 	o := operator{Bed: b, ansible: a, report: r, knows: knows}
 	steps := []func(context.Context) error{
 		func(ctx context.Context) error { return o.mistakes(ctx, release.Package) },

@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/internal/driver"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -97,6 +99,12 @@ func (o *operator) protect(ctx context.Context) error {
 	if err := o.ProtectEach(ctx, "h1", o.guests); err != nil {
 		return err
 	}
+	for host, g := range residents {
+		if err := o.ProtectEach(ctx, host, []testbed.Ordered{g}); err != nil {
+			return err
+		}
+		o.guests = append(o.guests, g)
+	}
 	for _, command := range []string{"hamgr protect g1 --probe tcp://10.78.0.201:7000", "hamgr user create alice --role operator --file " + alice, "hamgr state save " + savedState} {
 		if text, err := o.Run(ctx, "h1", command); err != nil {
 			return fmt.Errorf("%s: %w: %s", command, err, text)
@@ -111,6 +119,30 @@ const (
 	alice      = testbed.SharedStorage + "/alice.pem"
 	savedState = "/root/state.json"
 )
+
+// residents are guests with a qcow2 image, by host. Their hosts are upgraded before they can lose power.
+var residents = map[string]testbed.Ordered{"h2": resident(2), "h3": resident(3)}
+
+func resident(n int) testbed.Ordered {
+	name := fmt.Sprint("r", n)
+	return testbed.Ordered{Guest: image.Guest{
+		Name: name, Echo: true, MemoryMiB: image.EchoMiB,
+		MAC: fmt.Sprintf("52:54:00:78:02:%02x", n), IP: fmt.Sprintf("10.78.0.%d/24", 160+n),
+		Disks: []image.Disk{{File: "/var/lib/libvirt/images/" + name + "-own.qcow2", Format: "qcow2", SizeMiB: 8}},
+	}}
+}
+
+// onOwnImages returns an error unless each resident runs on its host, from its image under that image's own name.
+func (o *operator) onOwnImages(ctx context.Context) error {
+	for host, g := range residents {
+		file := g.Disks[0].File
+		text, err := o.Run(ctx, host, fmt.Sprintf("stat -c %%F %s && virsh -q domblklist %s", file, g.Name))
+		if err != nil || !strings.HasPrefix(text, "regular file\n") || !slices.Contains(strings.Fields(text), file) {
+			return errors.Join(fmt.Errorf("the upgrade has taken %s off %s on %s: %s", g.Name, file, host, text), err)
+		}
+	}
+	return nil
+}
 
 // kept returns an error if the upgrade has lost any state.
 func (o *operator) kept(ctx context.Context) error {
@@ -193,6 +225,9 @@ func (o *operator) upgradeOne(ctx context.Context, pack string) error {
 	if _, err := o.ansible.play(ctx, "site", "--limit", "h3"); err != nil {
 		return err
 	}
+	if err := o.onOwnImages(ctx); err != nil {
+		return err
+	}
 	return o.SameState(ctx, o.knows, o.ansible.hosts...)
 }
 
@@ -207,6 +242,9 @@ func (o *operator) upgrade(ctx context.Context) error {
 		return err
 	}
 	if o.report.UpgradeLost, err = o.lost(); err != nil {
+		return err
+	}
+	if err := o.onOwnImages(ctx); err != nil {
 		return err
 	}
 	after, err := o.versions(ctx)

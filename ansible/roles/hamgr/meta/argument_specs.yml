@@ -54,7 +54,7 @@ argument_specs:
     short_description: Validates the inventory before anything is installed
     options: *options
   restart:
-    short_description: Drains the host and restarts hamgr if the binary or the configuration has changed
+    short_description: Restarts hamgr if the binary or the configuration has changed, and drains the host for a new configuration
     options: *options
   guests:
     short_description: Protects the guests listed in hamgr_guests

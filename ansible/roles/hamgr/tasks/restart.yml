@@ -7,25 +7,29 @@
   check_mode: false
   failed_when: hamgr_newer.rc != 0 and not ansible_check_mode
 
-# An invalid file ends the play. After any other failure, hamgr is restarted.
+# An invalid file ends the play. After any other failure, hamgr is restarted. During an upgrade, the old daemon may reject
+# settings that the new program has already validated.
 - name: Reload the configuration
   ansible.builtin.command: hamgr config reload -o json
   register: hamgr_reloaded
-  when: hamgr_newer.stdout_lines == ['/etc/hamgr/hamgr.yaml'] and not ansible_check_mode
+  when: >-
+    '/etc/hamgr/hamgr.yaml' in hamgr_newer.stdout_lines and not ansible_check_mode
   changed_when: hamgr_reloaded.rc == 0 and (hamgr_reloaded.stdout | from_json).applied | length > 0
   failed_when: >-
-    hamgr_reloaded.rc == 1 and hamgr_reloaded.stdout | length > 0 and
+    not hamgr_upgraded | bool and hamgr_reloaded.rc == 1 and hamgr_reloaded.stdout | length > 0 and
     (hamgr_reloaded.stdout | from_json).error.detail | default('') == 'invalid-config'
 
 - name: Restart hamgr
   when:
     - hamgr_newer.stdout | length > 0 and not ansible_check_mode
-    - hamgr_reloaded.rc | default(1) != 0 or (hamgr_reloaded.stdout | from_json).need_restart | length > 0
+    - hamgr_upgraded | bool or hamgr_reloaded.rc != 0 or hamgr_need_restart | length > 0
   block:
     - name: Wait until the cluster is healthy
       ansible.builtin.include_tasks: settled.yml
 
+    # A drain takes the guests off their own images, so an upgrade has none, unless the guests' files are to be elsewhere.
     - name: Move the host's guests away
+      when: not hamgr_upgraded | bool or hamgr_need_restart | intersect(hamgr_directories) | length > 0
       block:
         - name: Drain the host
           ansible.builtin.command: hamgr drain --until-restart

@@ -56,6 +56,13 @@ hamgr_kinds:
   verify_interval: time
   verify_mib_per_s: number
 
+# The settings that say where the files of guests and replicas are.
+hamgr_directories: [data_dir, disk_dir, memory_dir, run_dir]
+
+# What restart.yml has found out about the running daemon.
+hamgr_upgraded: "{{ '/usr/bin/hamgr' in hamgr_newer.stdout_lines }}"
+hamgr_need_restart: "{{ (hamgr_reloaded.stdout | from_json).need_restart if hamgr_reloaded.rc | default(1) == 0 else [] }}"
+
 # What an inventory can set. Almost the same name is a typing error.
 hamgr_variables: [hamgr_package, hamgr_group, hamgr_node, hamgr_addr, hamgr_managers, hamgr_witness, hamgr_settings, hamgr_patience, hamgr_nodes,
                   hamgr_guests, hamgr_guests_prune, hamgr_reboot, hamgr_reboot_unprotected, hamgr_reboot_solo, hamgr_update, hamgr_update_qemu]
