@@ -2,4 +2,4 @@
 package release
 
 // Newest is the commit of the newest release. "Making a release" in CONTRIBUTING.md describes how to advance it.
-const Newest = "9ab97db3111326673db29b19ce36803cd2a8b233"
+const Newest = "c35df1a09e1ffaf2cde1a3a5284afb20c4424b4f"
