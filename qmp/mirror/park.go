@@ -15,6 +15,8 @@ import (
 // the job has reported that it is in sync. QEMU does not mirror small writes to a marked block, and a paused job would
 // never clear the mark. So Park lets the jobs run until their bitmaps are empty. It waits for the guest's writes, like
 // Drain.
+//
+// Checkpoints depend on Park too: QEMU 10.0.13 can abort if a guest is stopped while a job runs in an I/O thread.
 func Park(ctx context.Context, c *qmp.Client) error {
 	for {
 		if err := tryAll(ctx, c, "job-pause"); err != nil {

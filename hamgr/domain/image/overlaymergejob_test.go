@@ -138,7 +138,10 @@ func (q *mergingQEMU) BlockJobAbort(_ string, flags libvirt.DomainBlockJobAbortF
 	return nil
 }
 
-func (q *mergingQEMU) QemuMonitorCommand(string, libvirt.DomainQemuMonitorCommandFlags) (string, error) {
+func (q *mergingQEMU) QemuMonitorCommand(request string, _ libvirt.DomainQemuMonitorCommandFlags) (string, error) {
+	if strings.Contains(request, "query-block-jobs") {
+		return noJobs, nil
+	}
 	return "", q.step("flush")
 }
 

@@ -219,7 +219,7 @@ func (job blockJob) pivot(d blockDevices, p jobProgress) error {
 		return d.BlockJobAbort(job.disk, libvirt.DOMAIN_BLOCK_JOB_ABORT_PIVOT)
 	}
 
-	// QEMU does not flush the destination at a pivot, but libvirt puts it into the definition.
+	// QEMU also flushes the destination during the pivot, but a failure can no longer be answered by a cancellation then.
 	if err := flushPaused(d); err != nil {
 		return err
 	}

@@ -56,6 +56,13 @@ type busyGuest struct {
 	pivots      int
 }
 
+// noJobs is QEMU's reply to query-block-jobs. For other commands, only libvirt's error counts.
+const noJobs = `{"return": []}`
+
+func (*busyGuest) QemuMonitorCommand(string, libvirt.DomainQemuMonitorCommandFlags) (string, error) {
+	return noJobs, nil
+}
+
 func newBusyGuest(t *testing.T, limits string) *busyGuest {
 	h := moveHost(t)
 	d := startGuest(t, h, strings.Replace(fileDisk("vda", "/a.raw"), "</disk>", limits+"</disk>", 1))
@@ -239,7 +246,8 @@ func TestNextDaemonReleasesAGuest(t *testing.T) {
 	}
 
 	must(t, limitWrites(g, "vda", 5))
-	must(t, whilePaused(g.Domain, func() error { // The first daemon dies here.
+	g.ready = true
+	must(t, whilePaused(g, func() error { // The first daemon dies here.
 		must(t, ReleaseRestrained(t.Context(), g.host))
 		g.wantReleased(own, true)
 		return nil
@@ -252,7 +260,8 @@ func TestNextDaemonReleasesAGuest(t *testing.T) {
 
 func TestOnlyThePauseOfABlockJobIsEnded(t *testing.T) {
 	g := newBusyGuest(t, "")
-	must(t, whilePaused(g.Domain, func() error { // The first daemon dies here.
+	g.ready = true
+	must(t, whilePaused(g, func() error { // The first daemon dies here.
 		must(t, EndPause(t.Context(), g.host, "mover"))
 		g.wantReleased(libvirtxml.DomainDiskIOTune{}, true)
 		return nil

@@ -3,6 +3,7 @@ package image
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -18,9 +19,9 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-// To end a block job, hamgr may restrain a guest: it limits its writes, and pauses it. Each restraint is first noted in
-// the metadata of the running domain, so that the next daemon can undo it if this one dies. libvirt drops that note
-// together with the restraints when the guest stops.
+// To end a block job, hamgr may restrain a guest: it limits its writes, and pauses it and its jobs. Each restraint is
+// first noted in the metadata of the running domain, so that the next daemon can undo it if this one dies. libvirt drops
+// that note together with the restraints when the guest stops.
 
 const (
 	restraintsURI = "urn:hamgr:restraints:1"
@@ -48,6 +49,7 @@ type restrainable interface {
 type restraints struct {
 	XMLName xml.Name      `xml:"restraints"`
 	Paused  bool          `xml:"paused,attr,omitempty"`
+	Jobs    []string      `xml:"job"` // the IDs of the block jobs that are paused while that pause begins
 	Limited []limitedDisk `xml:"disk"`
 }
 
@@ -116,18 +118,68 @@ func whilePaused(d restrainable, f func() error) error {
 	if err != nil {
 		return err
 	}
-	r.Paused = true
+	jobs, err := unpausedJobs(d)
+	if err != nil {
+		return err
+	}
+	r.Paused, r.Jobs = true, append(r.Jobs, jobs...) // The end of an earlier pause may have failed.
 	if err := r.write(d); err != nil {
 		return err
 	}
 
-	if err = d.Suspend(); err == nil {
+	if err = suspendBeside(d, r.Jobs); err == nil {
 		err = f()
 	}
 	if failure := resume(d); failure != nil && err != nil {
 		return failure // The caller must not take this for a mere failure of f, and go on.
 	}
 	return err // After a pivot, releaseAfter tries again.
+}
+
+// unpausedJobs returns the IDs of the block jobs of all disks, except those that somebody else has paused.
+func unpausedJobs(d restrainable) (ids []string, err error) {
+	text, err := d.QemuMonitorCommand(`{"execute":"query-block-jobs"}`, libvirt.DOMAIN_QEMU_MONITOR_COMMAND_DEFAULT)
+	var reply struct {
+		Return []struct {
+			ID     string `json:"device"`
+			Paused bool
+		}
+	}
+	if err == nil {
+		err = json.Unmarshal([]byte(text), &reply)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the block jobs: %w", err)
+	}
+	for _, job := range reply.Return {
+		if !job.Paused {
+			ids = append(ids, job.ID)
+		}
+	}
+	return ids, nil
+}
+
+// suspendBeside pauses a guest, and leaves its jobs running. They are paused meanwhile, because a guest that stops takes
+// its disks from their I/O threads. QEMU 10.0.13 can abort in job_set_aio_context if a job is running in one.
+func suspendBeside(d restrainable, jobs []string) error {
+	if err := tellJobs(d, "job-pause", jobs); err != nil {
+		return err
+	}
+	if err := d.Suspend(); err != nil {
+		return err
+	}
+	return tellJobs(d, "job-resume", jobs)
+}
+
+// tellJobs sends a command to each job. A refusal is no error: that job has ended, or is in the wanted state already.
+func tellJobs(d restrainable, command string, ids []string) error {
+	for _, id := range ids {
+		request, _ := json.Marshal(map[string]any{"execute": command, "arguments": map[string]string{"id": id}})
+		if _, err := d.QemuMonitorCommand(string(request), libvirt.DOMAIN_QEMU_MONITOR_COMMAND_DEFAULT); err != nil {
+			return fmt.Errorf("%s %s: %w", command, id, err)
+		}
+	}
+	return nil
 }
 
 // resume ends a pause that is in the note, unless the guest is now paused for another reason, such as an I/O error.
@@ -146,7 +198,10 @@ func resume(d restrainable) error {
 			return fmt.Errorf("resume the guest: %w", err)
 		}
 	}
-	r.Paused = false
+	if err := tellJobs(d, "job-resume", r.Jobs); err != nil { // suspendBeside may have been interrupted.
+		return err
+	}
+	r.Paused, r.Jobs = false, nil
 	return r.write(d)
 }
 

@@ -2,10 +2,13 @@ package image
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,7 +46,10 @@ func (f *faultyDevices) GetState() (state libvirt.DomainState, reason int, err e
 	return state, reason, err
 }
 
-func (f *faultyDevices) QemuMonitorCommand(string, libvirt.DomainQemuMonitorCommandFlags) (string, error) {
+func (f *faultyDevices) QemuMonitorCommand(request string, _ libvirt.DomainQemuMonitorCommandFlags) (string, error) {
+	if strings.Contains(request, "query-block-jobs") {
+		return noJobs, f.call("jobs", func() error { return nil })
+	}
 	return "", f.call("flush", func() error { return nil })
 }
 
@@ -94,7 +100,7 @@ func TestGuestCanBeReleasedAfterEachFailedCall(t *testing.T) {
 				return errors.Join(err, errors.ErrUnsupported)
 			}
 			return nil
-		}, "state read note pause read state resume note"},
+		}, "state read jobs note pause read state resume note"},
 		"the end of a pause": {pause, func(d blockDevices) error { return resume(d) }, "read state resume note"},
 		"a look at the job": {limit(0), func(d blockDevices) error {
 			_, err := blockJob{disk: "vda"}.observe(d)
@@ -118,6 +124,69 @@ func TestGuestCanBeReleasedAfterEachFailedCall(t *testing.T) {
 				g.wantReleased(own, true)
 			})
 		}
+	}
+}
+
+// guestWithJobs has the running jobs "merge" and "backup", and the job "held", which its user has paused.
+type guestWithJobs struct {
+	*busyGuest
+	paused map[string]bool
+	calls  int // until the daemon dies, if that is positive
+}
+
+func newGuestWithJobs(t *testing.T) *guestWithJobs {
+	return &guestWithJobs{busyGuest: newBusyGuest(t, ""), paused: map[string]bool{"merge": false, "backup": false, "held": true}}
+}
+
+func (g *guestWithJobs) QemuMonitorCommand(text string, _ libvirt.DomainQemuMonitorCommandFlags) (string, error) {
+	var request struct {
+		Execute   string
+		Arguments struct{ ID string }
+	}
+	must(g.t, json.Unmarshal([]byte(text), &request))
+	if request.Execute != "query-block-jobs" {
+		g.paused[request.Arguments.ID] = request.Execute == "job-pause"
+	}
+	if g.calls--; g.calls == 0 {
+		runtime.Goexit()
+	}
+	var jobs []map[string]any
+	for id, paused := range g.paused {
+		jobs = append(jobs, map[string]any{"device": id, "paused": paused})
+	}
+	reply, err := json.Marshal(map[string]any{"return": jobs})
+	return string(reply), err
+}
+
+func (g *guestWithJobs) Suspend() error {
+	if !g.paused["merge"] || !g.paused["backup"] {
+		g.t.Errorf("got a pause of the guest with these jobs paused: %v, want all", g.paused)
+	}
+	return g.Domain.Suspend()
+}
+
+func (g *guestWithJobs) wantJobsAsBefore() error {
+	if g.paused["merge"] || g.paused["backup"] || !g.paused["held"] {
+		g.t.Errorf("got these jobs paused: %v, want only that of the user", g.paused)
+	}
+	return nil
+}
+
+func TestNoJobRunsWhileAGuestIsBeingPaused(t *testing.T) {
+	for calls := range 8 {
+		t.Run(fmt.Sprint("the daemon dies after command ", calls), func(t *testing.T) {
+			g := newGuestWithJobs(t)
+			g.calls = calls
+			var daemon sync.WaitGroup
+			daemon.Go(func() {
+				if err := whilePaused(g, g.wantJobsAsBefore); err != nil || calls > 0 {
+					t.Errorf("got %v, want the pause to end without an error, unless the daemon dies", err)
+				}
+			})
+			daemon.Wait()
+			must(t, errors.Join(resume(g), g.wantJobsAsBefore()))
+			g.wantReleased(libvirtxml.DomainDiskIOTune{}, true)
+		})
 	}
 }
 
