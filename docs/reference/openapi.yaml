@@ -6485,6 +6485,8 @@ components:
           type: integer
         replica_disk:
           type: integer
+        replica_in_use:
+          type: boolean
         resync:
           anyOf:
             - $ref: '#/components/schemas/Resync'

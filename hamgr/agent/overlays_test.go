@@ -1,10 +1,13 @@
 package agent
 
 import (
+	"context"
 	"maps"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -47,6 +50,46 @@ func TestMergeFailsOnlyIfLibvirtDoes(t *testing.T) {
 			}
 			if warned := log.Len() > 0; warned != fails {
 				t.Errorf("got the log %q, want a warning: %v", log, fails)
+			}
+		})
+	}
+}
+
+func TestLateMergesFollowOneAnotherOnACalmHost(t *testing.T) {
+	const syncEnds, mergeTakes = 91 * time.Second, 20 * time.Second
+	for urgent, first := range map[bool]time.Duration{false: 90*time.Second + calmTime, true: mergeEvery} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			start, began := time.Now(), map[string]time.Duration{}
+			state := func() core.State {
+				s, now := core.State{Protections: map[string]core.Protection{}}, time.Since(start)
+				for _, name := range []string{"a", "b", "hopeless", "neighbor"} {
+					p := core.Owner{Primary: "h1", Backup: "h2", Phase: core.Protected, Since: start}
+					at, merges := began[name]
+					if merges {
+						p.Generation++
+					}
+					if merges && now < at+mergeTakes || name == "neighbor" && now < syncEnds {
+						p.Phase = core.Syncing
+					}
+					s.Protections[name] = core.Protection{Owner: p}
+				}
+				return s
+			}
+			lateMerger{
+				host: "h1", state: state, urgent: func(string) bool { return urgent },
+				pending: func() map[string]string { return map[string]string{"a": "", "b": "", "hopeless": ""} },
+				begin: func(_ context.Context, name string) bool {
+					if _, spent := began[name]; spent || name == "hopeless" {
+						return false
+					}
+					began[name] = time.Since(start)
+					return true
+				},
+			}.run(ctx)
+			if want := map[string]time.Duration{"a": first, "b": first + mergeTakes + mergeEvery}; !maps.Equal(began, want) {
+				t.Errorf("urgent = %t: got merges at %v, want %v", urgent, began, want)
 			}
 		})
 	}

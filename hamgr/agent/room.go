@@ -33,6 +33,7 @@ func (a *Agent) Room() *apiv1.Room {
 	defer cancel()
 	if list := pools.List(ctx, a.node); ctx.Err() == nil {
 		r.Pools = slices.Concat(list, []core.Pool{own})
+		a.overlayAccounts().deductFrom(r.Pools)
 		r.Kept = append(r.Kept, a.orphans(ctx, list)...)
 	}
 	return r

@@ -8,9 +8,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// mayGiveUpReplica refuses to suspend a guest's replication if the guest could not get a new replica afterwards. It
+// MayGiveUpReplica refuses to suspend a guest's replication if the guest could not get a new replica afterwards. It
 // asks the hosts the same questions that the leader will ask then.
-func (s *Server) mayGiveUpReplica(ctx context.Context, p core.Protection) error {
+func (s *Server) MayGiveUpReplica(ctx context.Context, p core.Protection) error {
 	if p.Phase != core.Protected || p.Function {
 		return nil
 	}

@@ -108,7 +108,7 @@ func TestModeChangeAndSoloProveTheNextReplica(t *testing.T) {
 		w := testedWorld(t, c.from, c.failing...)
 		w.setGuest("web1", func(p *core.Protection) { p.Pinned = c.pinned })
 		s, p := w.nodes["h1"].server, w.agreed.Protections["web1"]
-		for _, err := range []error{s.mayChangeMode(t.Context(), p, c.to), s.mayGiveUpReplica(t.Context(), p)} {
+		for _, err := range []error{s.mayChangeMode(t.Context(), p, c.to), s.MayGiveUpReplica(t.Context(), p)} {
 			if (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "expired") {
 				t.Errorf("%s: got %v, want a refusal with the reason: %t", name, err, c.refused)
 			}
@@ -219,7 +219,7 @@ func TestSlowTestStartDelaysARequestInsteadOfFailingIt(t *testing.T) {
 		"mode": func(ctx context.Context, s *Server, p core.Protection) error {
 			return s.mayChangeMode(ctx, p, core.ModeRestart)
 		},
-		"solo": func(ctx context.Context, s *Server, p core.Protection) error { return s.mayGiveUpReplica(ctx, p) },
+		"solo": func(ctx context.Context, s *Server, p core.Protection) error { return s.MayGiveUpReplica(ctx, p) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := testedWorld(t, core.Buffer)

@@ -53,6 +53,9 @@ type Stats struct {
 	// Resync describes the current session's initial disk sync. It is missing without disks.
 	Resync *Resync `json:"resync,omitempty"`
 
+	// ReplicaInUse means that a backup or a rehearsal is reading the replica. Only the backup host reports it.
+	ReplicaInUse bool `json:"replica_in_use,omitempty"`
+
 	DiskCopied  uint64 `json:"disk_copied"`            // bytes of the last session's initial disk sync
 	ReplicaDisk uint64 `json:"replica_disk,omitempty"` // bytes that the backup host reports as used
 	Backend     string `json:"buffer_backend,omitempty"`

@@ -56,7 +56,8 @@ func awaitOwnImage(t *testing.T, b *Bed, path string) {
 	awaitGuest(t, b, "g1 protected on h1", func(p apiv1.ProtectionStatus) bool {
 		return p.Primary == "h1" && p.Phase == core.Protected
 	})
-	onHost(t, b, "h1", runsFrom(path))
+	_, _ = b.Run(t.Context(), "h1", "timeout 90 sh -c 'while virsh domblklist g1 | grep -q own.qcow2; do sleep 1; done'") // A merge may be late.
+	awaitOn(t, b, "h1", runsFrom(path))
 	awaitOn(t, b, "h1", "hamgr disks g1 -o json | grep -q '\"newest\": *\""+path+"\"' && hamgr status --check")
 }
 
@@ -310,7 +311,7 @@ func TestLongMergeWaitsForItsCommand(t *testing.T) {
 	b := l.Bed
 	defer showOwnImage(t, b)
 
-	// QEMU cannot join these 512 blocks, so it needs at least 51 s for them. It is interrupted after 40 s at the latest.
+	// QEMU cannot join these 512 blocks, so it needs at least 51 s for them.
 	const stride, latency = 128 << 10, 100 * time.Millisecond
 	checkImage := l.returnToOverlay(diskload.Load{Span: l.span, Stride: stride, Depth: 16, Requests: int(l.span / stride)})
 	limits := saidOn(t, b, "h1", ownLimits)
@@ -319,7 +320,7 @@ func TestLongMergeWaitsForItsCommand(t *testing.T) {
 
 	tell(t, b, "h1", "undrain", "h2")
 	until(t, b, func() error {
-		_, err := b.Run(t.Context(), "h1", "grep -q 'stays on its overlays.*take too long' /var/log/lab/hamgr.log")
+		_, err := b.Run(t.Context(), "h1", "grep -q 'overlays.*take too long' /var/log/lab/hamgr.log")
 		return err
 	})
 	l.setSpeed(slowDir, oneSpindle) // The sync reads from the image too.

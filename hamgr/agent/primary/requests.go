@@ -29,5 +29,10 @@ func (j *Job) Verify(ctx context.Context, q apiv1.VerifyRequest) (apiv1.Verifica
 	return j.verifier.Verify(ctx, q)
 }
 
+// BeginLateMerge gives up the guest's replica in order to merge its overlays, if that is due and costs little.
+func (j *Job) BeginLateMerge(ctx context.Context) bool {
+	return j.disks.BeginLateMerge(ctx, j.verifier.Idle)
+}
+
 // Stood records the downtime of a guest that was restored on this host, counted from its last checkpoint.
 func (j *Job) Stood(d time.Duration) { j.clock.AddPause(d) }

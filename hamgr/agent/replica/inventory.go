@@ -46,7 +46,7 @@ func (h *Host) BootedWith(domain, primary string) (list []string) {
 func (h *Host) Stats() map[string]apiv1.Stats {
 	stats := map[string]apiv1.Stats{}
 	for name, r := range h.replicas() {
-		stats[name] = apiv1.Stats{ReplicaDisk: r.size(), Seed: r.seeder.Progress()}
+		stats[name] = apiv1.Stats{ReplicaDisk: r.size(), Seed: r.seeder.Progress(), ReplicaInUse: h.hasSnapshotOf(name)}
 	}
 	return stats
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
@@ -110,6 +111,13 @@ func keepOpen(ctx context.Context, job *jobs.Job[*diskread.Reader]) error {
 	<-ctx.Done()
 	job.State().Close()
 	return nil
+}
+
+// hasSnapshotOf reports whether a backup is reading a guest's replica.
+func (h *Host) hasSnapshotOf(name string) bool {
+	return slices.ContainsFunc(h.snapshots.Running(), func(job *jobs.Job[*diskread.Reader]) bool {
+		return job.State().Hello.Domain == name
+	})
 }
 
 // endSnapshotsOf ends the snapshots of a guest that was off. Call it before its replica is written to again.

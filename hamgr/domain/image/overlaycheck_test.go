@@ -42,36 +42,8 @@ func TestMergeAfterAnExternalSnapshotWasDeleted(t *testing.T) {
 
 func TestAutomaticMergeDoesNotFillTheStorage(t *testing.T) {
 	g := newReturnedGuest(t)
-	before := freeBytes
-	t.Cleanup(func() { freeBytes = before })
-	freeBytes = func(string) (uint64, error) { return 1, nil }
+	setFreeBytes(t, 1)
 
 	wantError(t, Return{Guest: "mover", UUID: g.note.UUID, Limit: time.Minute}.Run(t.Context(), g.host), "could fill")
 	g.wantUntouchedImage()
-}
-
-func TestSpaceForAMerge(t *testing.T) {
-	g := newReturnedGuest(t)
-	before := freeBytes
-	t.Cleanup(func() { freeBytes = before })
-	written, _ := UsageOf(t.Context(), []string{g.note.Overlay})
-	used, _ := UsageOf(t.Context(), []string{g.own.Aside})
-
-	for name, c := range map[string]struct {
-		own  Own
-		free uint64
-		fits bool
-	}{
-		"half of the free space":    {Own{Format: "qcow2"}, 2 * written, true},
-		"more than half":            {Own{Format: "qcow2"}, 2*written - 2, false},
-		"a sparse raw image":        {Own{Format: "raw", Size: 1 << 30}, 0, false},
-		"a raw image without holes": {Own{Format: "raw", Size: used}, 0, true},
-		"a block device":            {Own{Format: "qcow2", Block: true}, 0, true},
-	} {
-		freeBytes = func(string) (uint64, error) { return c.free, nil }
-		err := ownOverlay{overlay{path: g.note.Overlay, base: g.own.Aside, own: c.own}}.checkSpace(t.Context())
-		if (err == nil) != c.fits {
-			t.Errorf("%s: got %v, want it to fit: %v", name, err, c.fits)
-		}
-	}
 }

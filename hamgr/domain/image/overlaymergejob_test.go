@@ -236,7 +236,25 @@ func TestAutomaticMergeReturnsTheGuest(t *testing.T) {
 	g.wantDisk(true)
 }
 
+func setScanAllowance(t *testing.T, d time.Duration) {
+	before := scanAllowance
+	t.Cleanup(func() { scanAllowance = before })
+	scanAllowance = d
+}
+
+func TestMergeIsInterruptedWhileItIsBeingPrepared(t *testing.T) {
+	setScanAllowance(t, 0)
+	g := newReturnedGuest(t)
+	g.withQEMU()
+	must(t, editOwn(t.Context(), g.host, g.note.UUID, func(*ownEdit) error { // BeginMerge waits for this.
+		wantError(t, g.runReturn(t.Context(), 100*time.Millisecond), ErrTooLong.Error())
+		return nil
+	}))
+	g.wantUntouchedImage()
+}
+
 func TestMergeThatFailsIsCancelled(t *testing.T) {
+	setScanAllowance(t, time.Hour)
 	for name, c := range map[string]struct {
 		failing, steps string
 		limit          time.Duration

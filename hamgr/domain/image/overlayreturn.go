@@ -8,13 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
@@ -24,11 +23,21 @@ import (
 // runs on the overlay at first. This file merges the overlay into the image, and overlaynote.go completes or abandons
 // that merge.
 
-// scanAllowance is the time beyond its limit after which a merge is interrupted, whatever it is waiting for.
-const scanAllowance = 10 * time.Second
+// pivotAllowance is the time beyond its limit after which a merge is interrupted, whatever it is waiting for.
+const pivotAllowance = 10 * time.Second
+
+// scanAllowance takes its place until the guest is paused for the pivot. Tests replace it.
+var scanAllowance = 500 * time.Millisecond
 
 // ownOverlay is an overlay on top of a guest's own image.
 type ownOverlay struct{ overlay }
+
+// HasOwnOverlay reports whether a disk of the guest may be an overlay on top of its own image. It reads no file.
+func HasOwnOverlay(h *virt.Host, i virt.Info) bool {
+	return slices.ContainsFunc(guestxml.WritableDisks(i.Domain), func(disk *libvirtxml.DomainDisk) bool {
+		return h.Images.Owns(PathOf(disk)) && storage.IsOwnOverlay(PathOf(disk))
+	})
+}
 
 // ownOverlays returns the overlays on top of a guest's own images. It does not ask QEMU.
 func ownOverlays(ctx context.Context, h *virt.Host, i virt.Info) (list []ownOverlay, err error) {
@@ -66,33 +75,12 @@ func (o ownOverlay) checkLossless(ctx context.Context, h *virt.Host, uuid string
 	return o.checkAlone(ctx, h, uuid)
 }
 
-// freeBytes returns the free space of a file's file system. Tests replace it.
-var freeBytes = func(path string) (uint64, error) {
-	var fs unix.Statfs_t
-	err := asuser.OrOwner(path, func() error { return unix.Statfs(path, &fs) })
-	return fs.Bavail * uint64(fs.Bsize), err
-}
-
-// checkSpace returns an error if a merge could take more than half of the free space beside the image. The image would
-// keep that space after a failure, and all guests on a full file system pause. The other half is for their writes, and
-// for QEMU's larger units of copying.
-func (o ownOverlay) checkSpace(ctx context.Context) error {
-	if o.own.Block {
-		return nil
+// checkPossible returns an error if a merge must not begin, even on request.
+func (o ownOverlay) checkPossible(ctx context.Context, h *virt.Host, uuid string) error {
+	if err := cmp.Or(o.own.Damaged(), o.checkLossless(ctx, h, uuid)); err != nil {
+		return err
 	}
-	growth, written := UsageOf(ctx, []string{o.path})
-	if written.IsZero() {
-		return fmt.Errorf("the size of %s is not known", o.path)
-	}
-	if o.own.Format == "raw" { // It can only fill its holes.
-		used, _ := UsageOf(ctx, []string{o.base})
-		growth = min(growth, max(o.own.Size, used)-used)
-	}
-	free, err := storageid.Call(ctx, o.base, func() (uint64, error) { return freeBytes(o.base) })
-	if err == nil && growth > free/2 {
-		err = fmt.Errorf("that could fill its file system; the image may grow by %d MiB, and %d MiB are free", growth>>20, free>>20)
-	}
-	return err
+	return o.checkFits(ctx)
 }
 
 // PlanReturn lists the disks that Return.Run would merge, and checks that it can begin.
@@ -105,7 +93,7 @@ func PlanReturn(ctx context.Context, h *virt.Host, i virt.Info) (plan []apiv1.Mo
 		if !i.Running() && !i.IsOff() {
 			return nil, fmt.Errorf("%s is %s; its overlays can be merged only while it is running or off", i.Name, i.State)
 		}
-		if err := cmp.Or(o.own.Damaged(), o.checkLossless(ctx, h, i.UUID)); err != nil {
+		if err := o.checkPossible(ctx, h, i.UUID); err != nil {
 			return nil, fmt.Errorf("cannot merge into %s: %w", o.own.Path, err)
 		}
 		format, err := storage.BaseFormat(o.path)
@@ -133,7 +121,15 @@ type Return struct {
 // Run merges each overlay into the image below it, gives that image its name back, and deletes the overlay. After an
 // error, a disk is either on its image or still on its overlay. Errors: ErrTooLong, ErrNeverCaughtUp.
 func (r Return) Run(ctx context.Context, h *virt.Host) error {
-	unlock, err := lockMerges(ctx, r.UUID)
+	var deadline time.Time
+	waiting := ctx
+	if r.Limit > 0 {
+		deadline = time.Now().Add(r.Limit)
+		var cancel context.CancelFunc
+		waiting, cancel = context.WithDeadline(ctx, deadline.Add(scanAllowance))
+		defer cancel()
+	}
+	unlock, err := lockMerges(waiting, r.UUID)
 	if err != nil {
 		return err
 	}
@@ -150,11 +146,6 @@ func (r Return) Run(ctx context.Context, h *virt.Host) error {
 		return err
 	}
 	overlays, err := ownOverlays(ctx, h, i)
-
-	var deadline time.Time
-	if r.Limit > 0 {
-		deadline = time.Now().Add(r.Limit)
-	}
 	for _, o := range overlays {
 		failure := r.merge(ctx, h, o, deadline)
 		if failure = errors.Join(failure, settleAfter(ctx, h, r.UUID)); failure != nil {
@@ -169,20 +160,24 @@ func (r Return) Run(ctx context.Context, h *virt.Host) error {
 
 // merge returns after the pivot. Whatever the result, it leaves a note that must be settled.
 func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline time.Time) (err error) {
+	allowPivot := func() {}
 	if !deadline.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadlineCause(ctx, deadline.Add(scanAllowance), ErrTooLong)
-		defer cancel()
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		defer cancel(nil)
+		interruption := time.AfterFunc(time.Until(deadline)+scanAllowance, func() { cancel(ErrTooLong) })
+		defer interruption.Stop()
+		allowPivot = func() { interruption.Reset(time.Until(deadline) + pivotAllowance) }
 		defer func() {
 			if err != nil && ctx.Err() != nil {
 				err = context.Cause(ctx)
 			}
 		}()
-		if err := o.checkSpace(ctx); err != nil {
+		if _, err := o.checkAutomatic(ctx); err != nil {
 			return err
 		}
 	}
-	if err := o.checkLossless(ctx, h, r.UUID); err != nil {
+	if err := o.checkPossible(ctx, h, r.UUID); err != nil {
 		return err
 	}
 	if !hasNoJob(ctx, h, r.Guest, o.target) {
@@ -198,7 +193,10 @@ func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline 
 	if r.Progress != nil {
 		job.progress = func(done, total uint64) { r.Progress(o.target, done, total) }
 	}
-	job.beforePivot = func() error { return note.advance(ctx, h, storageid.WorkPatience, stagePivoting) }
+	job.beforePivot = func() error {
+		defer allowPivot()
+		return note.advance(ctx, h, storageid.WorkPatience, stagePivoting)
+	}
 	job.afterPivot = func() {
 		syncDefinitions(ctx)
 		_ = note.advance(context.WithoutCancel(ctx), h, switchPatience, stageSwitched) // settle repeats it.

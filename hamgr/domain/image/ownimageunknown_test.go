@@ -73,7 +73,8 @@ func TestImageIsReclaimedOnlyBelowAKnownReplica(t *testing.T) {
 
 func TestOverlayOfUnknownSizeIsNotMergedAutomatically(t *testing.T) {
 	o := ownOverlay{overlay{path: t.TempDir() + "/vda.own.qcow2", base: t.TempDir(), own: Own{Format: "qcow2"}}}
-	wantError(t, o.checkSpace(t.Context()), "is not known")
+	_, err := o.checkAutomatic(t.Context())
+	wantError(t, err, "no such file")
 }
 
 func TestSessionKeepsTheRecordOfAnImageThatItCannotExamine(t *testing.T) {

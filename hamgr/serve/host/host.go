@@ -88,6 +88,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 		SyncBandwidth: h.cfg.SyncMiB << 20, QuietEpoch: h.cfg.QuietEpoch, Patience: h.cfg.Heartbeat.Timeout,
 		EncryptInput: h.cfg.EncryptInput, ClusterID: n.Endpoint.Identity.ClusterID(),
 		Health: &n.Health, StayOnFailedParts: !h.cfg.LeaveFailedParts, ReportProblem: n.ReportProblem,
+		MayGiveUpReplica: n.MayGiveUpReplica,
 	}, n)
 
 	localNode.SetAccepted(h.cfg.Accept)

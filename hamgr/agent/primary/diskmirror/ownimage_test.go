@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,6 +18,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -39,6 +41,8 @@ type home struct {
 	path    string
 	logged  strings.Builder
 	silence error // of h2
+
+	proposed []core.Kind
 }
 
 func (h *home) State() core.State {
@@ -102,23 +106,145 @@ func TestWhenAGuestThatHasReturnedIsMerged(t *testing.T) {
 		tried  bool
 		want   string // in the log
 	}{
-		"it has arrived": {func(*home, *virt.Info) {}, true, "stays on its overlays"},
+		"it has arrived": {func(h *home, _ *virt.Info) { estimateAs(h.t, 0) }, true, "stays on its overlays"},
 		"it has stopped since": {
-			func(h *home, _ *virt.Info) { check.Must(t, h.node.Libvirt.Destroy(t.Context(), "homed")) }, true, "own images again",
+			func(h *home, _ *virt.Info) {
+				estimateAs(h.t, 0)
+				check.Must(t, h.node.Libvirt.Destroy(t.Context(), "homed"))
+			}, true, "own images again",
 		},
 		"it has no overlay":         {func(_ *home, i *virt.Info) { i.Domain.Devices.Disks = nil }, false, ""},
 		"its overlay is missing":    {func(_ *home, i *virt.Info) { check.Must(t, os.Remove(image.FilesByTarget(i.Domain)["vda"])) }, false, "no such file"},
-		"it has taken too long":     {func(h *home, i *virt.Info) { h.mergeGivenUp = i.PID }, false, ""},
 		"its host is being emptied": {func(h *home, _ *virt.Info) { h.state.Nodes["h1"] = core.Node{Leaving: true} }, false, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHome(t)
 			info := h.comeBack()
+			h.guest.MovedFrom = "h2"
 			c.change(h, &info)
-			givenUp := h.mergeGivenUp
 			tried, log := h.ReturnToOwnImages(t.Context(), h.guest, info), h.logged.String()
-			if tried != c.tried || !strings.Contains(log, c.want) || strings.Count(log, "\n") != min(len(c.want), 1) || h.mergeGivenUp != givenUp {
-				t.Errorf("got tried = %t, the log %q and the given-up QEMU %d, want %t and %q", tried, log, h.mergeGivenUp, c.tried, c.want)
+			if tried != c.tried || !strings.Contains(log, c.want) || strings.Count(log, "\n") != min(len(c.want), 1) {
+				t.Errorf("got tried = %t and the log %q, want %t and %q", tried, log, c.tried, c.want)
+			}
+		})
+	}
+}
+
+func estimateAs(t *testing.T, took time.Duration) {
+	before := estimateReturn
+	t.Cleanup(func() { estimateReturn = before })
+	estimateReturn = func(context.Context, *virt.Host, virt.Info) (int, time.Duration, error) { return 1, took, nil }
+}
+
+// failMerges makes each merge fail, whatever its estimate. It returns the limits of those that have begun.
+func failMerges(t *testing.T, estimate time.Duration) *[]time.Duration {
+	estimateAs(t, estimate)
+	before, limits := runReturn, new([]time.Duration)
+	t.Cleanup(func() { runReturn = before })
+	runReturn = func(r image.Return, _ context.Context, _ *virt.Host) error {
+		*limits = append(*limits, r.Limit)
+		return image.ErrTooLong
+	}
+	return limits
+}
+
+func TestHowLongAReplicaWaitsForAMerge(t *testing.T) {
+	const s = time.Second
+	busyFor := func(d time.Duration) func(*home) {
+		return func(h *home) {
+			h.node.Merges <- struct{}{}
+			time.AfterFunc(d, func() { check.Receive(t, h.node.Merges, "the turn") })
+		}
+	}
+	planned := func(h *home) { h.guest.MovedFrom = "h2" }
+	for name, c := range map[string]struct {
+		change       func(*home)
+		took, waited time.Duration
+		limits       []time.Duration
+	}{
+		"a short merge":                {func(*home) {}, 2 * s, 0, []time.Duration{3 * s}},
+		"a longer one":                 {func(*home) {}, 3 * s, 0, nil},
+		"after another guest":          {busyFor(s), s, s, []time.Duration{2 * s}},
+		"too late after another guest": {busyFor(s), 2 * s, s, nil},
+		"beside a long merge":          {busyFor(time.Minute), s, turnWait, nil},
+		"before the flush":             {func(h *home) { h.guest.Unflushed.Host = "h1" }, s, 3*s - mergeOverhead, nil},
+		"after a planned move":         {planned, 20 * s, 0, []time.Duration{30 * s}},
+		"too long even for that":       {planned, 30 * s, 0, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, limits := newHome(t), failMerges(t, c.took)
+			info := h.comeBack()
+			synctest.Test(t, func(t *testing.T) {
+				h.node.Merges = make(chan struct{}, 1)
+				c.change(h)
+				began := time.Now()
+				for range 3 { // The sessions fail.
+					h.ReturnToOwnImages(t.Context(), h.guest, info)
+				}
+				if waited := time.Since(began); waited != c.waited || !slices.Equal(*limits, c.limits) {
+					t.Errorf("got a wait of %v and merges with the limits %v, want %v and %v", waited, *limits, c.waited, c.limits)
+				}
+				time.Sleep(time.Hour)
+			})
+		})
+	}
+}
+
+func (h *home) Propose(_ context.Context, c core.Command) error {
+	h.proposed = append(h.proposed, c.Kind)
+	return nil
+}
+
+func TestReplicaIsGivenUpForOneMergeThatFits(t *testing.T) {
+	backupIs := func(n core.Node) func(*home) { return func(h *home) { h.state.Nodes["h3"] = n } }
+	backupSays := func(stats map[string]apiv1.Stats) func(*home) {
+		return func(h *home) {
+			h.node.Host = func(core.Node) hosts.Host { return hosts.Host{Stats: func() map[string]apiv1.Stats { return stats }} }
+		}
+	}
+	for name, change := range map[string]func(*home){
+		"":                           func(*home) {},
+		"it would take too long":     func(h *home) { estimateAs(h.t, time.Minute) },
+		"it has no replica":          func(h *home) { h.guest.Phase = core.Syncing },
+		"it is being moved":          func(h *home) { h.guest.Moving = true },
+		"it is suspended":            func(h *home) { h.guest.Suspended = true },
+		"another guest is merging":   func(h *home) { h.node.Merges <- struct{}{} },
+		"its backup host is drained": backupIs(core.Node{Drained: true}),
+		"the cluster is upgraded":    backupIs(core.Node{Version: "older"}),
+		"it is being backed up":      backupSays(map[string]apiv1.Stats{"homed": {ReplicaInUse: true}}),
+		"its backup host is silent":  backupSays(nil),
+		"it would get no new replica": func(h *home) {
+			h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { return errors.ErrUnsupported }
+		},
+		"it is being moved by now": func(h *home) {
+			h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { h.guest.Moving = true; return nil }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h, limits := newHome(t), failMerges(t, 20*time.Second)
+			h.comeBack()
+			info, err := h.node.Libvirt.Inspect(t.Context(), "homed")
+			check.Must(t, err)
+			h.merges.short, h.merges.long = info.PID, -1
+			h.guest.Phase, h.guest.Backup = core.Protected, "h3"
+			h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { return nil }
+			backupSays(map[string]apiv1.Stats{"homed": {}})(h)
+			change(h)
+
+			if h.BeginLateMerge(t.Context(), func() bool { return false }) {
+				t.Error("got a merge during a verification")
+			}
+			for range 3 {
+				if h.merges.restEnds = (time.Time{}); h.BeginLateMerge(t.Context(), func() bool { return true }) {
+					h.ReturnToOwnImages(t.Context(), h.guest, info)
+				}
+			}
+			if name == "" {
+				if !slices.Equal(h.proposed, []core.Kind{core.GoSolo}) || len(*limits) != 1 || (*limits)[0] <= shortMergeLimit {
+					t.Errorf("got the commands %v and merges with the limits %v, want one long merge", h.proposed, *limits)
+				}
+			} else if len(h.proposed) > 0 {
+				t.Errorf("got the commands %v, want the guest to keep its replica", h.proposed)
 			}
 		})
 	}

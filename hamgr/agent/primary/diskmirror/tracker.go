@@ -45,7 +45,7 @@ type Tracker struct {
 	synced    atomic.Pointer[Mirror] // see Synced
 	exporting sync.Mutex             // held while QEMU exports the disks, because it has only one NBD server
 
-	mergeGivenUp int // the PID of the QEMU in which a merge has taken too long; only the guest's goroutine uses it
+	merges mergeAttempts
 }
 
 // NewTracker returns the Tracker of a guest.

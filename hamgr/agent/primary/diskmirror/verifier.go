@@ -60,6 +60,9 @@ func (v *Verifier) Verify(ctx context.Context, q apiv1.VerifyRequest) (apiv1.Ver
 	return progress, nil
 }
 
+// Idle reports whether no verification is running.
+func (v *Verifier) Idle() bool { return v.runs.WithKey(v.domain) == nil }
+
 // find returns the run that a request refers to, and starts it if necessary.
 func (v *Verifier) find(q apiv1.VerifyRequest) (*verifyJob, error) {
 	switch job, running := v.runs.Get(v.domain, q.ID), v.runs.WithKey(v.domain); {
