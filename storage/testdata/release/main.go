@@ -8,7 +8,6 @@ import (
 	"log"
 	"os"
 
-	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -31,7 +30,7 @@ func main() {
 	}
 	payload, err := io.ReadAll(os.Stdin)
 	must(err)
-	d, err := storage.CreateDisks(dir, "a", disks)
+	d, err := create(dir, "a")
 	must(err)
 	must(d.Add(0, payload))
 	if action == "unfinished" {
@@ -56,12 +55,12 @@ func main() {
 // classify prints what the release's agent would conclude. It deletes an unfinished replica immediately.
 func classify(dir string) {
 	switch {
-	case !storage.IsReplica(dir):
+	case !isReplica(dir):
 		fmt.Print("primary")
-	case !storage.IsWhole(dir):
+	case !isWhole(dir):
 		fmt.Print("unfinished")
 	default:
-		d, _ := storage.ReopenDisks(dir, dir+"0", "b", disks, []wire.Moment{{Session: "a", Epoch: 1}})
+		d := resume(dir, dir+"0", "b", []wire.Moment{{Session: "a", Epoch: 1}})
 		if d == nil {
 			fmt.Print("kept")
 			return
