@@ -98,11 +98,9 @@ func (n *Node) checkBase(ctx context.Context, uuid string, base storage.Base) (l
 	return false, err
 }
 
-// CheckRead must follow the reads from bases whose data is passed on. It returns nil or ErrBaseLost. It leaves out
-// devices, which are read-only, and which take long to check.
+// CheckRead must follow the reads from bases whose data is passed on. It returns nil or ErrBaseLost.
 func (n *Node) CheckRead(ctx context.Context, uuid string, bases storage.Bases) error {
-	files := slices.DeleteFunc(slices.Clone(bases), func(b storage.Base) bool { return b.Version == wire.BaseVersion{} })
-	if err := n.CheckBases(ctx, uuid, files); errors.Is(err, ErrBaseLost) {
+	if err := n.CheckBases(ctx, uuid, bases); errors.Is(err, ErrBaseLost) {
 		return err
 	}
 	return nil
@@ -124,8 +122,8 @@ func (n *Node) ExpectedBases(ctx context.Context, name, uuid string) (targets []
 	defer cancel()
 	images, _ := image.OwnImages(n.Libvirt, uuid) // Without the record, there will be no overlay either.
 	for target, o := range images {
-		lost := o.IsAside && (o.Damage != "" || o.Check(ctx).State != storageid.Present)
-		if o.Unfit == "" && !lost && !n.MayHaveDiverged(n.Cluster.State(), name, uuid, o) {
+		lost := o.IsAside && (o.Damage != "" || o.Check(ctx).State != storageid.Present || o.CheckNameFree(ctx, uuid) != nil)
+		if !o.MergesOnRequest() && !lost && !n.MayHaveDiverged(n.Cluster.State(), name, uuid, o) {
 			targets = append(targets, target)
 		}
 	}

@@ -77,10 +77,6 @@ func TestBaseIsLostOnlyIfThatIsKnown(t *testing.T) {
 		if err := h.CheckRead(t.Context(), "u", storage.Bases{base}); (err != nil) != c.lost {
 			t.Errorf("%s: got %v after a read, want an error: %t", name, err, c.lost)
 		}
-		base.Version = wire.BaseVersion{}
-		if err := h.CheckRead(t.Context(), "u", storage.Bases{base}); err != nil {
-			t.Errorf("%s: got %v after a read from a device, want no check", name, err)
-		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,7 +106,7 @@ func (n *Node) prepareBase(ctx context.Context, s core.State, name, uuid string,
 	case o.Replaced(s.OriginsOf(name)):
 		return fmt.Errorf("disk %s has had another image since it left %s", o.Target, o.Path)
 	}
-	if err := o.Check(ctx).Err; err != nil {
+	if err := cmp.Or(o.Check(ctx).Err, o.CheckNameFree(ctx, uuid)); err != nil {
 		return err
 	}
 	return o.Prepare(ctx, n.Libvirt, uuid)

@@ -48,8 +48,11 @@ func newOwnSite(t *testing.T) ownSite {
 		return emptyBase{size: 64 * unit}, nil
 	}
 	path, template := filepath.Join(dir, "g1.qcow2"), filepath.Join(dir, "template.raw")
-	header := qcow2.Header{ClusterBits: 16, Size: 64 * unit, BackingFile: "template.raw", BackingFormat: "raw"}
-	must(t, errors.Join(os.WriteFile(path, header.Bytes(), 0o600), os.WriteFile(template, make([]byte, 512), 0o600)))
+	f, err := os.Create(path)
+	must(t, err)
+	w, err := qcow2.NewWriter(f, 64*unit, "template.raw")
+	must(t, err)
+	must(t, errors.Join(w.Close(), f.Close(), os.WriteFile(template, make([]byte, 512), 0o600)))
 
 	xml := func(source string) string {
 		return fmt.Sprintf(`<domain><name>g1</name><uuid>u</uuid><devices><disk type="file" device="disk">`+

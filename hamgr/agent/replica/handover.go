@@ -67,7 +67,7 @@ func (r *replica) checkLeft(h *node.Handover) error {
 		case err != nil:
 		case then.Device && (!o.IsAside || o.Stamp != h.Stamps[then.Path]):
 			err = fmt.Errorf("%s has not been set aside since the move", then.Path)
-		case then.Device: // basesFor has compared its samples.
+		case then.Device: // basesFor has checked that it is still read-only.
 		case isOwn && o.IsAside:
 			err = r.checkRenamed(then, o)
 		default:

@@ -22,12 +22,12 @@ import (
 // may be deleted.
 //
 // The persistent definition of the guest with obsoleteUUID is outdated, so its disks do not count. Their backing files
-// do count, even if the disks are set aside, because somebody may have created an overlay on top of one of the paths.
+// do count, and so do those of the images that any guest has left here.
 func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID string) (bool, error) {
 	op := fmt.Sprintf("find the users of %q", paths)
 	all, listErr := virt.Bounded(ctx, op, func() (definitions, error) { return listDefinitions(ctx, h, obsoleteUUID) })
 	inUse, readErr := storageid.Once(ctx, storageid.WorkPatience, op, func() (bool, error) {
-		aside, recordErr := asideNames(h, obsoleteUUID)
+		aside, recordErr := ownWithBacking(h)
 		backing, err := backingChains(append(referencedPaths(slices.Concat(all.current, all.obsolete)...), aside...))
 		used := withLinkTargets(append(referencedPaths(all.current...), backing...))
 		isUsed := func(path string) bool { return anyWithin(used, path) || hasNetworkImage(all.current, path) }
@@ -36,16 +36,17 @@ func InUse(ctx context.Context, h *virt.Host, paths []string, obsoleteUUID strin
 	return inUse, errors.Join(listErr, readErr)
 }
 
-// asideNames returns the paths of a guest's set-aside images that may have backing files. uuid may be empty.
-func asideNames(h *virt.Host, uuid string) (paths []string, err error) {
-	if uuid == "" {
-		return nil, nil
-	}
-	r, err := LoadOwn(h, uuid)
-	for _, o := range r.Images {
-		if o.Aside != "" && o.Format == "qcow2" && !o.onNetwork() {
-			paths = append(paths, o.Aside)
+// ownWithBacking returns the paths of the own images of all guests that may have backing files.
+func ownWithBacking(h *virt.Host) (paths []string, err error) {
+	uuids, err := GuestsWithOwn(h)
+	for _, uuid := range uuids {
+		r, unread := LoadOwn(h, uuid)
+		for _, o := range r.Images {
+			if o.Format == "qcow2" && !o.onNetwork() {
+				paths = append(paths, o.Location())
+			}
 		}
+		err = errors.Join(err, unread)
 	}
 	return paths, err
 }

@@ -148,6 +148,7 @@ func TestMergeIsEstimatedByFragmentsAndBytes(t *testing.T) {
 
 func TestOnlyDisksThatCanBeMergedAreEstimated(t *testing.T) {
 	g := newReturnedGuest(t)
+	g.changeOwn(func(o *Own) { o.Size = 1 << 20 })
 	if disks, _, err := EstimateReturn(t.Context(), g.host, g.inspect()); disks != 0 || err == nil {
 		t.Errorf("got %d disks and %v, want none while it is unknown whether QEMU has found the image sound", disks, err)
 	}

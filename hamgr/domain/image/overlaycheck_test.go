@@ -42,6 +42,7 @@ func TestMergeAfterAnExternalSnapshotWasDeleted(t *testing.T) {
 
 func TestAutomaticMergeDoesNotFillTheStorage(t *testing.T) {
 	g := newReturnedGuest(t)
+	g.changeOwn(func(o *Own) { o.Size = 1 << 20 })
 	setFreeBytes(t, 1)
 
 	wantError(t, Return{Guest: "mover", UUID: g.note.UUID, Limit: time.Minute}.Run(t.Context(), g.host), "could fill")

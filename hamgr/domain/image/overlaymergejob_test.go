@@ -224,7 +224,7 @@ func TestEachStepOfAMergeIsRecordedInTime(t *testing.T) {
 		t.Errorf("got the steps %q and %d reports of progress, want %q and 1", stages, advanced, want)
 	}
 	g.wantDisk(true)
-	if got := writableImages(g.inspectDefinition())["vda"].Format; got != "vmdk" {
+	if got := writableImages(g.inspectDefinition())["vda"].Format; got != "raw" {
 		t.Errorf("got the format %s, want that of the image", got)
 	}
 }
@@ -356,7 +356,7 @@ func TestNextDaemonEndsARunningMerge(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := newReturnedGuest(t)
 			if g.crashAt(c.stage); c.stage == stageSwitched {
-				g.define(g.own.Aside, "vmdk")
+				g.define(g.own.Aside, "raw")
 			}
 			must(t, g.Create())
 			q := g.withQEMU()

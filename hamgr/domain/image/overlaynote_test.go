@@ -29,7 +29,7 @@ func (g *returnedGuest) inspectDefinition() *libvirtxml.Domain {
 
 // forgetFormat damages the extension of the overlay's header that has the format of its base.
 func (g *returnedGuest) forgetFormat() {
-	header := qcow2.Header{BackingFile: g.own.Aside, BackingFormat: "vmdk"}.Bytes()
+	header := qcow2.Header{BackingFile: g.own.Aside, BackingFormat: "raw"}.Bytes()
 	header[header[103]]++ // That is the length of the header.
 	must(g.t, errors.Join(os.WriteFile(g.note.Overlay, header, 0o600), os.Truncate(g.note.Overlay, 4096)))
 }
@@ -76,7 +76,7 @@ func TestNoteThatWasRemovedDoesNotComeBack(t *testing.T) {
 func TestMergeThatThisDaemonRunsIsNotSettled(t *testing.T) {
 	g := newReturnedGuest(t)
 	g.crashAt(stagePivoting)
-	g.define(g.own.Aside, "vmdk")
+	g.define(g.own.Aside, "raw")
 	unlock, err := lockMerges(t.Context(), g.note.UUID)
 	must(t, err)
 	must(t, errors.Join(SettleMerges(t.Context(), g.host), ReleaseRestrained(t.Context(), g.host)))
@@ -113,7 +113,7 @@ func TestPivotIsRecordedWhenTheNextDaemonResumesTheGuest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := newReturnedGuest(t)
 			g.crashAt(stagePivoting)
-			g.define(g.own.Aside, "vmdk")
+			g.define(g.own.Aside, "raw")
 			must(t, errors.Join(g.Create(), restraints{Paused: true}.write(g), g.Suspend(), release(t.Context(), g.host)))
 			if got := g.noteStage(); got != stageSwitched || g.inspect().Paused() {
 				t.Errorf("got the note %q and a guest that is %s, want %q and a running one", got, g.inspect().State, stageSwitched)
@@ -136,7 +136,7 @@ func TestWhatIsNoEvidenceOfAPivot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			g := newReturnedGuest(t)
 			g.crashAt(c.stage)
-			g.define(g.own.Aside, "vmdk")
+			g.define(g.own.Aside, "raw")
 			c.change(g)
 			if _, err := g.note.observe(t.Context(), g.host); g.note.stage != c.stage || err != nil {
 				t.Errorf("got the stage %s and %v, want %s", g.note.stage, err, c.stage)
@@ -202,7 +202,7 @@ func TestMergeReplacesOnlyItsOverlay(t *testing.T) {
 	g := newReturnedGuest(t)
 	text, tree, err := g.host.ReadDefinition(t.Context(), "mover")
 	must(t, err)
-	SetSource(tree.Devices("disk")[0], Image{Path: g.note.Overlay, Format: "qcow2"}, Image{Path: g.own.Aside, Format: "vmdk", Inode: 1})
+	SetSource(tree.Devices("disk")[0], Image{Path: g.note.Overlay, Format: "qcow2"}, Image{Path: g.own.Aside, Format: "raw", Inode: 1})
 	others := `<disk type='file' device='cdrom'><target dev='sda'/></disk>` + fileDisk("vdb", "/b")
 	must(t, g.host.Redefine(t.Context(), "mover", text, strings.Replace(tree.String(), "</devices>", others+"</devices>", 1)))
 	before := diskRecord{
@@ -255,7 +255,7 @@ func TestFailedFlushKeepsAMergeUnsettled(t *testing.T) {
 		failEachCall(t, calls, []string{"flush"}, func(t *testing.T) (func() error, func()) {
 			g := newReturnedGuest(t)
 			g.crashAt(stagePivoting)
-			g.define(g.own.Aside, "vmdk")
+			g.define(g.own.Aside, "raw")
 			return g.settleBeforeStart, func() { g.wantDisk(true) }
 		}, func(c inject.Call) bool { return strings.Contains(c.Path, "/mover.") }) // What remains of the copy is listed.
 	})

@@ -186,17 +186,13 @@ func TestMergeOfTheUserIsNoChangeOfTheBase(t *testing.T) {
 }
 
 func TestDeviceBelowAnOverlayIsComparedBeforeAStart(t *testing.T) {
-	g := newReturnedGuest(t)
+	g, sys := newReturnedGuest(t), t.TempDir()
+	replaceForTest(t, &sysDirOf, func(string) (string, error) { return sys, nil })
 	g.changeOwn(func(o *Own) { o.Block = true })
-	must(t, errors.Join(g.Destroy(), CheckBasesOf(t.Context(), g.host, "mover")))
-	g.changeOwn(func(o *Own) { o.Samples = map[int64]uint32{0: 1} })
+	must(t, errors.Join(os.WriteFile(sys+"/ro", []byte("1\n"), 0o600), g.Destroy(), CheckBasesOf(t.Context(), g.host, "mover")))
+	must(t, os.WriteFile(sys+"/ro", []byte("0\n"), 0o600))
 	if err := CheckBasesOf(t.Context(), g.host, "mover"); !isBaseChanged(err) || strings.Contains(err.Error(), "touch") {
 		t.Errorf("got %v, want a changed base without the advice to set its time", err)
-	}
-
-	must(t, g.Create())
-	if got := CheckOverlays(t.Context(), g.host, g.inspect()); len(got.Changed) > 0 {
-		t.Errorf("got %v, want no samples to be read while the guest runs", got.Changed[0])
 	}
 }
 
@@ -211,7 +207,7 @@ func TestGuestContinuesFromItsChangedImageUnderItsName(t *testing.T) {
 		g := newReturnedGuest(t)
 		text, tree, err := g.host.ReadDefinition(t.Context(), "mover")
 		must(t, err)
-		SetSource(tree.Devices("disk")[0], Image{Path: g.note.Overlay, Format: "qcow2"}, Image{Path: g.own.Aside, Format: "vmdk"})
+		SetSource(tree.Devices("disk")[0], Image{Path: g.note.Overlay, Format: "qcow2"}, Image{Path: g.own.Aside, Format: "raw"})
 		must(t, errors.Join(g.Destroy(), g.host.Redefine(t.Context(), "mover", text, tree.String()), os.Truncate(g.own.Aside, 3)))
 		return g
 	}

@@ -28,9 +28,9 @@ type returnedGuest struct {
 func newReturnedGuest(t *testing.T) *returnedGuest {
 	g := &returnedGuest{t: t, host: moveHost(t)}
 	path := writeImage(t, realTempDir(t)+"/mover.img")
-	g.Domain = startGuest(t, g.host, strings.Replace(fileDisk("vda", path), "<source", "<driver type='vmdk'/><source", 1))
+	g.Domain = startGuest(t, g.host, strings.Replace(fileDisk("vda", path), "<source", "<driver type='raw'/><source", 1))
 	i := g.inspect()
-	must(t, RecordOwn(t.Context(), g.host, i, []Disk{{Target: "vda", Image: Image{Path: path, Format: "vmdk"}}}, 0))
+	must(t, RecordOwn(t.Context(), g.host, i, []Disk{{Target: "vda", Image: Image{Path: path, Format: "raw"}}}, 0))
 	must(t, g.Destroy())
 	elsewhere := domainFromXML(t, "<devices>"+fileDisk("vda", "/disks/mover.u/1/vda.raw")+"</devices>")
 	must(t, SetAside(t.Context(), g.host, i.UUID, Departure{Now: elsewhere, Holds: func() bool { return true }}))
@@ -38,7 +38,7 @@ func newReturnedGuest(t *testing.T) *returnedGuest {
 	must(t, err)
 	g.own = images["vda"]
 
-	g.note = mergeNote{Guest: i.Name, UUID: i.UUID, Target: "vda", Base: g.own.Aside, Format: "vmdk"}
+	g.note = mergeNote{Guest: i.Name, UUID: i.UUID, Target: "vda", Base: g.own.Aside, Format: "raw"}
 	g.note.Overlay = g.addOverlay("2")
 	g.define(g.note.Overlay, "qcow2")
 	must(t, g.Create())
@@ -50,7 +50,7 @@ func newReturnedGuest(t *testing.T) *returnedGuest {
 
 func (g *returnedGuest) addOverlay(generation string) string {
 	path := writeImage(g.t, filepath.Join(g.host.Images.Own, "mover."+g.note.UUID, generation, storage.OwnOverlayName("vda")))
-	must(g.t, os.WriteFile(path, qcow2.Header{BackingFile: g.own.Aside, BackingFormat: "vmdk"}.Bytes(), 0o600))
+	must(g.t, os.WriteFile(path, qcow2.Header{BackingFile: g.own.Aside, BackingFormat: "raw"}.Bytes(), 0o600))
 	must(g.t, os.Truncate(path, 4096))
 	must(g.t, storage.RecordBase(path, storage.BaseRecord{BaseVersion: g.own.Version}))
 	return path
@@ -81,7 +81,7 @@ func (g *returnedGuest) crashAt(stage mergeStage) {
 }
 
 func TestStartAfterACrashInEachStepOfAMerge(t *testing.T) {
-	pivot := func(g *returnedGuest) { g.define(g.own.Aside, "vmdk") }
+	pivot := func(g *returnedGuest) { g.define(g.own.Aside, "raw") }
 	giveBack := func(g *returnedGuest) {
 		_, err := GiveBack(g.t.Context(), g.host, g.note.UUID, "vda")
 		must(g.t, err)
@@ -110,7 +110,7 @@ func TestStartAfterACrashInEachStepOfAMerge(t *testing.T) {
 
 			want := Image{Path: g.note.Overlay, Format: "qcow2"}
 			if c.returned {
-				want = Image{Path: g.own.Path, Format: "vmdk"}
+				want = Image{Path: g.own.Path, Format: "raw"}
 			}
 			report, err := CheckNewest(t.Context(), g.host, "mover", LastRun{Host: "h1", Generation: 3}, "h1", false)
 			must(t, err)

@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -60,12 +61,10 @@ type Own struct {
 	// Stamp is a random ID of the data in an image that is set aside. It changes whenever hamgr may have written to it.
 	Stamp string `json:"stamp,omitempty"`
 
-	Left    storage.FileVersion `json:"left,omitzero"`     // of a file, just before the rename changed its ctime
-	Version wire.BaseVersion    `json:"version,omitzero"`  // of a file that is set aside
-	Samples map[int64]uint32    `json:"samples,omitempty"` // of a device that is set aside; see fingerprint.Sums
-	Boot    string              `json:"boot,omitempty"`    // the boot of this host in which a device was made read-only
+	Left    storage.FileVersion `json:"left,omitzero"`    // of a file, just before the rename changed its ctime
+	Version wire.BaseVersion    `json:"version,omitzero"` // of a file that is set aside
 
-	// Merging means that a merge may be writing to the image, so that Version and Samples do not apply.
+	// Merging means that a merge may be writing to the image, so that Version does not apply, and a device is writable.
 	Merging bool `json:"merging,omitempty"`
 	// Mixed means that a merge has begun. The image alone is then neither old nor new, and must not be booted.
 	Mixed bool `json:"mixed,omitempty"`
@@ -95,6 +94,24 @@ func (o Own) Location() string {
 func (o Own) Replaced(origins map[string]core.Origin) bool {
 	origin, known := origins[o.Target]
 	return known && !o.Is(origin.Path)
+}
+
+// MergesOnRequest reports whether the image can have an overlay only from an earlier release. Such a merge may fill a thin
+// pool, or complete a disk that has been rolled back, so it is never automatic.
+func (o Own) MergesOnRequest() bool { return o.unfitness() != "" }
+
+// unfitness returns the value that Unfit should have. An overlay lies only on an image whose changes are certain to show:
+// a file has its size and time, and a thick logical volume is read-only.
+func (o Own) unfitness() string {
+	switch {
+	case o.Unfit != "":
+		return o.Unfit
+	case !slices.Contains([]string{"raw", "qcow2", "file", "host_device"}, o.Format): // The last two mean raw as well.
+		return "hamgr cannot check an image in the format " + o.Format
+	case o.Block && (o.Name == "" || isThin(o.Location())):
+		return "it is no thick logical volume, so it could change unnoticed"
+	}
+	return ""
 }
 
 func (o Own) onNetwork() bool { return !filepath.IsAbs(o.Path) }
@@ -292,7 +309,18 @@ func describeOwn(ctx context.Context, disk *libvirtxml.DomainDisk, d Disk) (o Ow
 	if err := o.identify(ctx); err != nil {
 		return o, fmt.Errorf("identify the image of disk %s: %w", d.Target, err)
 	}
+	if o.Unfit = o.unfitness(); o.Unfit == "" && o.Format == "qcow2" && hasDataFile(ctx, o.Path) {
+		o.Unfit = "its data is in another file"
+	}
 	return o, nil
+}
+
+// hasDataFile reports whether a qcow2 image is known to keep its data in an external file.
+func hasDataFile(ctx context.Context, path string) bool {
+	found, _ := storageid.Call(ctx, path, func() (bool, error) {
+		return readImage(path, func(f *os.File) (bool, error) { return qcow2.HasDataFile(f) })
+	})
+	return found
 }
 
 // identify sets the fields that follow from what Path leads to.

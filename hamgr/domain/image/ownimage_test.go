@@ -437,7 +437,7 @@ func TestOwnDeviceIsReadOnlyWhileItIsSetAside(t *testing.T) {
 	must(t, err)
 	device := strings.TrimSpace(string(output))
 	t.Cleanup(func() {
-		must(t, Own{}.setReadOnly(context.Background(), device, false))
+		must(t, new(Own).setReadOnly(context.Background(), device, false))
 		must(t, exec.CommandContext(context.Background(), "losetup", "--detach", device).Run())
 	})
 	write := func() error { return os.WriteFile(device, make([]byte, 1<<20), 0o600) }
@@ -452,10 +452,9 @@ func TestOwnDeviceIsReadOnlyWhileItIsSetAside(t *testing.T) {
 	must(t, g.reclaim())
 	must(t, g.setAside())
 
-	must(t, Own{}.setReadOnly(t.Context(), device, false))
+	must(t, new(Own).setReadOnly(t.Context(), device, false))
 	g.tidy(true)
 	must(t, write())
-	g.wantCheck(storageid.Changed)
 }
 
 func TestWhichNamesOfALogicalVolumeCanBeSetAside(t *testing.T) {

@@ -41,6 +41,8 @@ type Departure struct {
 	// Holds reports whether the cluster's state still agrees. It is called just before an image is renamed. Reclaim
 	// cannot run in between, so a guest that is started from the image finds its name.
 	Holds func() bool
+	// UsedElsewhere reports whether a guest on another host uses a shared image. It may be nil.
+	UsedElsewhere func(context.Context, Own) (bool, error)
 }
 
 // SetAside sets aside the recorded images that a guest has left, unless something else uses them. An error for one
@@ -55,11 +57,12 @@ func SetAside(ctx context.Context, h *virt.Host, uuid string, d Departure) error
 		var failures []error
 		for i := range e.Images {
 			o := &e.Images[i]
+			o.Unfit = o.unfitness() // Level 14 put overlays on more kinds of images.
 			var err error
 			switch {
 			case o.Retired || !d.hasLeft(*o):
 			case !o.IsAside:
-				err = e.setAside(ctx, o, d.Holds)
+				err = e.setAside(ctx, o, d)
 			case o.Merging && !d.Here && d.Holds(): // Its previous QEMU may write to the image until it exits.
 				if err = checkUnlocked(ctx, o.Aside); err == nil {
 					err = e.endMerge(ctx, o)
@@ -69,17 +72,19 @@ func SetAside(ctx context.Context, h *virt.Host, uuid string, d Departure) error
 				failures = append(failures, fmt.Errorf("set aside %s: %w", o.Path, err))
 			}
 		}
-		return errors.Join(failures...)
+		return errors.Join(append(failures, e.save())...)
 	})
 }
 
 // hasLeft reports whether the guest is known not to use an image. Another host may use one that is shared, even if hamgr
-// does not know that it is, so only a disk on one of hamgr's raw copies proves it then.
+// does not know that it is, so only a disk on one of hamgr's copies proves it then. An overlay on this host may be the one
+// whose merge is just ending.
 func (d Departure) hasLeft(o Own) bool {
 	for _, disk := range guestxml.WritableDisks(d.Now) {
 		path := PathOf(disk)
 		_, notGeneration := strconv.ParseUint(filepath.Base(filepath.Dir(path)), 10, 64)
-		if disk.Target.Dev == o.Target && filepath.Base(path) == o.Target+".raw" && notGeneration == nil && !o.Is(path) {
+		isCopy := filepath.Base(path) == o.Target+".raw" || filepath.Base(path) == storage.OwnOverlayName(o.Target) && !d.Here
+		if disk.Target.Dev == o.Target && isCopy && notGeneration == nil && !o.Is(path) {
 			return true
 		}
 	}
@@ -91,7 +96,7 @@ func (d Departure) hasLeft(o Own) bool {
 	return err == nil && (m == nil || !storageid.NeedsServer(m))
 }
 
-func (e *ownEdit) setAside(ctx context.Context, o *Own, holds func() bool) error {
+func (e *ownEdit) setAside(ctx context.Context, o *Own, d Departure) error {
 	if o.onNetwork() {
 		o.Aside, o.IsAside = o.Path, true
 		return e.save()
@@ -113,10 +118,10 @@ func (e *ownEdit) setAside(ctx context.Context, o *Own, holds func() bool) error
 			return e.save()
 		}
 	}
-	if err := checkUnused(ctx, e.host, e.uuid, at); err != nil {
+	if err := e.checkUnused(ctx, *o, at, d); err != nil {
 		return err
 	}
-	if !holds() {
+	if !d.Holds() {
 		return nil
 	}
 
@@ -140,15 +145,34 @@ func (e *ownEdit) setAside(ctx context.Context, o *Own, holds func() bool) error
 // ErrImageInUse means that an image is not set aside, because the guest's previous QEMU or something else uses it.
 var ErrImageInUse = errors.New("a guest or another program uses it")
 
-// checkUnused returns an error if anything but the outdated definition of a guest uses its image.
-func checkUnused(ctx context.Context, h *virt.Host, uuid, path string) error {
-	switch used, err := InUse(ctx, h, []string{path}, uuid); {
-	case used:
+// checkUnused returns an error if anything but the outdated definition of a guest uses its image, which is at path.
+func (e *ownEdit) checkUnused(ctx context.Context, o Own, path string, d Departure) error {
+	used, err := InUse(ctx, e.host, []string{path}, e.uuid)
+	if !used && err == nil && o.Shared && d.UsedElsewhere != nil {
+		used, err = d.UsedElsewhere(ctx, o)
+	}
+	if used {
 		return ErrImageInUse
-	case err != nil:
+	}
+	if err == nil && o.Block {
+		err = checkUnclaimed(ctx, path)
+	}
+	if err != nil {
 		return err
 	}
 	return checkUnlocked(ctx, path)
+}
+
+// CheckNameFree returns an error if something else has the owner's name for a set-aside image.
+func (o Own) CheckNameFree(ctx context.Context, uuid string) error {
+	if o.Name == "" {
+		return nil
+	}
+	entry, err := lookAt(ctx, o.Name)
+	if err == nil && entry.exists && entry.target != placeholderFor(uuid) {
+		return fmt.Errorf("%s: %w", o.Name, errNameTaken)
+	}
+	return err
 }
 
 // moveAside gives an image a name that nothing else has.
@@ -192,15 +216,15 @@ func (o Own) removeLinkBack(ctx context.Context) error {
 	return removeLink(ctx, filepath.Base(o.Name), o.Aside)
 }
 
-// freeze flushes an image at its set-aside name, records what it contains, and then protects a device from writes. A
+// freeze flushes an image at its set-aside name, protects a device from writes, and records what it contains. A
 // QEMU that was killed has not flushed it, and a replica must not rely on data that a power cut would take back.
 func (e *ownEdit) freeze(ctx context.Context, o *Own) error {
 	if err := flushImage(ctx, o.Aside); err != nil {
 		return err
 	}
 	now, err := o.dataVersion(ctx)
-	if err == nil {
-		err = o.sample(ctx)
+	if err == nil && o.Block {
+		err = o.setReadOnly(ctx, o.Aside, true)
 	}
 	if err != nil {
 		return err
@@ -209,11 +233,8 @@ func (e *ownEdit) freeze(ctx context.Context, o *Own) error {
 		o.Repaired = wire.BaseVersion{}
 	}
 
-	o.Version, o.IsAside, o.Stamp, o.Merging, o.Boot, o.Checked = now, true, rand.Text(), false, "", false
-	if err := e.save(); err != nil {
-		return err
-	}
-	return e.protect(ctx, o)
+	o.Version, o.IsAside, o.Stamp, o.Merging, o.Checked = now, true, rand.Text(), false, false
+	return e.save()
 }
 
 func flushImage(ctx context.Context, path string) error {
@@ -221,30 +242,6 @@ func flushImage(ctx context.Context, path string) error {
 		_, err := readImage(path, func(f *os.File) (any, error) { return nil, f.Sync() })
 		return err
 	})
-}
-
-func (o *Own) sample(ctx context.Context) (err error) {
-	if o.Block {
-		o.Samples, err = readStorage(ctx, o.Aside, func() (map[int64]uint32, error) { return readImage(o.Aside, sampleSums) })
-		o.Samples = nilIfEmpty(o.Samples)
-	}
-	return err
-}
-
-// protect makes a set-aside device read-only, once in each boot, so that its owner can undo that.
-func (e *ownEdit) protect(ctx context.Context, o *Own) error {
-	if !o.Block || o.Merging || o.Repairing || o.Boot == storage.BootID() {
-		return nil
-	}
-	recognizable := o.ID.Distinct() || len(o.Samples) > 0 // After a reboot, its name may lead to another device.
-	if !recognizable || o.Check(ctx).State != storageid.Present {
-		return nil
-	}
-	if err := o.setReadOnly(ctx, o.Aside, true); err != nil {
-		return err
-	}
-	o.Boot = storage.BootID()
-	return e.save()
 }
 
 // resolve finds out whether a name leads to the image.
@@ -275,7 +272,7 @@ func (o Own) isRenamed(ctx context.Context) (bool, error) {
 }
 
 // Check finds out whether a set-aside image is as hamgr has left it. The answer is then Present. A file is compared by
-// its size and time, and a device by samples of its data.
+// its size and time, and a logical volume must be read-only. Any other device can only be recognized.
 func (o Own) Check(ctx context.Context) storageid.Answer {
 	changed := storageid.Answer{State: storageid.Changed, Err: fmt.Errorf("%s has changed since it was set aside", o.Aside)}
 	switch {
@@ -283,19 +280,18 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 		return storageid.Answer{State: storageid.Changed, Err: fmt.Errorf("%s is not set aside", o.Path)}
 	case o.onNetwork():
 		return storageid.Answer{Err: fmt.Errorf("%s cannot be examined: %s", o.Path, o.Unfit)}
-	case o.Merging, o.Block && o.Repairing:
+	case o.Merging, o.Block && (o.Repairing || o.unfitness() != ""):
 		return o.resolve(ctx, o.Aside)
 	case o.Block:
 		if answer := o.resolve(ctx, o.Aside); answer.State != storageid.Present {
 			return answer
 		}
-		for offset, want := range o.Samples {
-			switch sum, err := o.sampleAt(ctx, offset); {
-			case err != nil:
-				return storageid.Answer{Err: err}
-			case sum != want:
-				return changed
-			}
+		switch readOnly, err := isReadOnly(ctx, o.Aside); {
+		case err != nil:
+			return storageid.Answer{Err: err}
+		case !readOnly:
+			changed.Err = fmt.Errorf("%s has been made writable since it was set aside", o.Aside)
+			return changed
 		}
 		return storageid.Answer{State: storageid.Present}
 	}
@@ -312,21 +308,6 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 		return changed
 	}
 	return storageid.Answer{State: storageid.Present}
-}
-
-// sampleAt returns the checksum of a block of a set-aside device. Each block has its own time limit, so that a slow
-// device passes, while one that hangs costs a single thread however often it is checked.
-func (o Own) sampleAt(ctx context.Context, offset int64) (uint32, error) {
-	return readStorage(ctx, o.Aside, func() (uint32, error) {
-		return readImage(o.Aside, func(f *os.File) (uint32, error) {
-			if o.Shared { // The page cache hides the writes of other hosts. It may hold the block in a larger unit.
-				const unit = 2 << 20
-				_ = unix.Fadvise(int(f.Fd()), offset/unit*unit, unit, unix.FADV_DONTNEED)
-			}
-			sum, _, err := sumAt(f, offset)
-			return sum, err
-		})
-	})
 }
 
 // BeginMerge must succeed before anything writes to a disk's set-aside image. It fails if that has changed, is dirty or
@@ -385,7 +366,7 @@ func GiveBack(ctx context.Context, h *virt.Host, uuid, target string) (path stri
 }
 
 func (o *Own) markInUse() {
-	o.IsAside, o.Merging, o.Mixed, o.Stamp, o.Samples, o.Boot = false, false, false, "", nil, ""
+	o.IsAside, o.Merging, o.Mixed, o.Stamp = false, false, false, ""
 	o.Repaired, o.Repairing, o.Checked, o.Damage = wire.BaseVersion{}, false, false, ""
 	if o.Name == "" {
 		o.Aside = ""

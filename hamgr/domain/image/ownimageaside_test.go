@@ -367,12 +367,10 @@ func TestStoppedGuestListsItsSetAsideImage(t *testing.T) {
 
 func TestWhichSetAsideImagesMayHaveBackingFiles(t *testing.T) {
 	h := recordHost(t,
-		Own{Path: "/a", Aside: "/a.hamgr-base", Format: "qcow2"}, Own{Path: "/b", Aside: "/b.hamgr-base", Format: "raw"},
+		Own{Path: "/a", Aside: "/a.hamgr-base", IsAside: true, Format: "qcow2"}, Own{Path: "/b", Aside: "/b.hamgr-base", Format: "raw"},
 		Own{Path: "/c", Format: "qcow2"}, Own{Path: cephA, Aside: cephA, Format: "qcow2"})
-	for uuid, want := range map[string][]string{"u": {"/a.hamgr-base"}, "": nil} {
-		if got, err := asideNames(h, uuid); !slices.Equal(got, want) || err != nil {
-			t.Errorf("got %q and %v, want %q", got, err, want)
-		}
+	if got, err := ownWithBacking(h); !slices.Equal(got, []string{"/a.hamgr-base", "/c"}) || err != nil {
+		t.Errorf("got %q and %v, want the local qcow2 images", got, err)
 	}
 }
 

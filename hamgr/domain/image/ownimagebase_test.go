@@ -4,19 +4,20 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
-	"runtime"
+	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
-	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -29,7 +30,7 @@ func ownDevice(t *testing.T) (device, file string) {
 	must(t, err)
 	device = strings.TrimSpace(string(output))
 	t.Cleanup(func() {
-		must(t, Own{}.setReadOnly(context.Background(), device, false))
+		must(t, new(Own).setReadOnly(context.Background(), device, false))
 		must(t, exec.CommandContext(context.Background(), "losetup", "--detach", device).Run())
 	})
 	return device, file
@@ -98,44 +99,157 @@ func TestDeviceThatAGuestLeftBeforeTheUpgradeStaysWritable(t *testing.T) {
 	must(t, os.WriteFile(device, make([]byte, 4096), 0o600))
 }
 
-func TestWriteOfAnotherHostToASharedDeviceIsNoticed(t *testing.T) {
-	device, lun := ownDevice(t)
-	g := newLeftGuest(t, device)
-	g.replicate(Disk{Target: "vda", Image: Image{Path: device, Format: "raw"}, Shared: "iSCSI"})
-	standby, err := os.Open(device) // The page cache of a device lasts for as long as it is open.
-	must(t, err)
-	defer standby.Close()
-	must(t, g.setAside())
-	g.wantCheck(storageid.Present)
-
-	must(t, os.WriteFile(lun, bytes.Repeat([]byte("else"), 1<<18), 0o600))
-	g.wantCheck(storageid.Changed)
+// bothWays runs a test with and without the event that is described by trigger.
+func bothWays(t *testing.T, trigger string, test func(t *testing.T, happens bool)) {
+	t.Run("control", func(t *testing.T) { test(t, false) })
+	t.Run(trigger, func(t *testing.T) { test(t, true) })
 }
 
-// A replica checks its bases every few seconds, and a multipath device without paths can hang for days.
-func TestChecksOfAHungDeviceShareOneThread(t *testing.T) {
-	pipe := t.TempDir() + "/device" // Opening it waits for a writer.
-	must(t, unix.Mkfifo(pipe, 0o600))
-	o := Own{Path: pipe, Aside: pipe, IsAside: true, Block: true, Samples: map[int64]uint32{0: 1}}
-	readers := func() int {
-		stacks := make([]byte, 1<<22)
-		return bytes.Count(stacks[:runtime.Stack(stacks, true)], []byte("image.readImage[...]("))
-	}
+// leave records an image for a guest that is off, and sets it aside. The guest's definition is then removed.
+func (g leftGuest) leave(name string, image Image) (uuid string, _ error) {
+	g.Helper()
+	var d *libvirt.Domain
+	must(g.T, g.h.WithConnection(g.Context(), "define", func(c *libvirt.Connect) (err error) {
+		d, err = c.DomainDefineXML(fmt.Sprintf(`<domain type='test'><name>%s</name><memory>1024</memory>
+			<os><type>hvm</type></os><devices>%s</devices></domain>`, name, fileDisk("vda", image.Path)))
+		return err
+	}))
+	defer func() { must(g.T, errors.Join(d.Undefine(), d.Free())) }()
+	i, err := g.h.Inspect(g.Context(), name)
+	must(g.T, err)
+	must(g.T, RecordOwn(g.Context(), g.h, i, []Disk{{Target: "vda", Image: image}}, 1))
+	return i.UUID, SetAside(g.Context(), g.h, i.UUID, g.runsFrom(onReplica))
+}
 
-	var checks sync.WaitGroup
-	ctx, cancel := context.WithCancel(t.Context())
-	before := readers()
-	checks.Go(func() { o.Check(ctx) })
-	check.Until(t, "the first check hangs", func() bool { return readers() > before })
-	cancel()
-	checks.Wait()
+// QEMU repairs the reference counts of such an image only when it opens it for writing, and not when a merge reopens it.
+func TestNothingIsMergedIntoADirtyImage(t *testing.T) {
+	bothWays(t, "power cut", func(t *testing.T, dirty bool) {
+		g, path := leftGuest{T: t, h: moveHost(t)}, realTempDir(t)+"/web.qcow2"
+		header := qcow2.Header{ClusterBits: 16, Size: 1 << 20}
+		if dirty {
+			header.Features = 1
+		}
+		must(t, os.WriteFile(path, header.Bytes(), 0o600))
+		uuid, err := g.leave("web", Image{Path: path, Format: "qcow2"})
+		must(t, err)
 
-	ctx, cancel = context.WithTimeout(t.Context(), storageid.Patience)
-	defer cancel()
-	if got := o.Check(ctx); got.State != storageid.Unreachable || readers() > before+1 {
-		t.Errorf("got %v and %d readers, want an unreachable device with one", got.State, readers()-before)
+		refusal := BeginMerge(t.Context(), g.h, uuid, "vda")
+		header, err = readImage(path+".hamgr-base", func(f *os.File) (qcow2.Header, error) { return qcow2.ReadHeader(f) })
+		must(t, err)
+		if refusal == nil && header.Features&1 != 0 {
+			t.Error("got a merge into an image with stale reference counts, want a repair or a refusal")
+		}
+	})
+}
+
+// A drain moves the running clones first, and then the stopped guest whose image is their template.
+func TestTemplateOfASetAsideImageKeepsItsName(t *testing.T) {
+	bothWays(t, "the clone has left", func(t *testing.T, left bool) {
+		g, dir := leftGuest{T: t, h: moveHost(t)}, realTempDir(t)
+		writeQcow2(t, dir+"/golden.qcow2", "")
+		writeQcow2(t, dir+"/clone.qcow2", dir+"/golden.qcow2")
+		if left {
+			_, err := g.leave("clone", Image{Path: dir + "/clone.qcow2", Format: "qcow2"})
+			must(t, err)
+		} else {
+			defineNeighbour(t, g.h, fileDisk("vda", dir+"/clone.qcow2"))
+		}
+
+		_, _ = g.leave("golden", Image{Path: dir + "/golden.qcow2", Format: "qcow2"}) // It may refuse.
+		if _, err := os.Stat(dir + "/golden.qcow2"); err != nil {
+			t.Errorf("got %v, want the backing file of the clone's image in its place", err)
+		}
+	})
+}
+
+// Two hosts have an image of the guest after hamgr disks --move. It then goes from one to the overlay on the other.
+func TestGuestOnAnotherHostsOverlayHasLeftItsImage(t *testing.T) {
+	for name, o := range map[string]Own{
+		"control: a local file": {Target: "vda", Path: "/vms/web.img", ID: storageid.ID{Mount: "/proc"}},
+		"a logical volume":      {Target: "vda", Path: "/dev/vg/web", Block: true},
+		"a file on a share":     {Target: "vda", Path: "/nfs/web.img", Shared: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			now := filepath.Join(filepath.Dir(onReplica), storage.OwnOverlayName("vda"))
+			if d := (Departure{Now: domainFromXML(t, "<devices>"+fileDisk("vda", now)+"</devices>")}); !d.hasLeft(o) {
+				t.Error("got an outdated image that keeps its name, want it set aside")
+			}
+		})
 	}
-	writer, err := os.OpenFile(pipe, os.O_RDWR, 0)
+}
+
+func TestWhichImagesCanHaveOverlays(t *testing.T) {
+	sys := t.TempDir()
+	for dir, uuid := range map[string]string{
+		"thick": "LVM-a", "thick/slaves/sda": "", "mirrored": "LVM-b", "mirrored/slaves/dm-1": "LVM-b-rimage",
+		"thin": "LVM-c", "thin/slaves/dm-2": "LVM-d-tpool\n", "nested/slaves/dm-3/slaves/dm-4": "LVM-e-vpool",
+	} {
+		must(t, errors.Join(os.MkdirAll(sys+"/"+dir+"/dm", 0o700), os.WriteFile(sys+"/"+dir+"/dm/uuid", []byte(uuid), 0o600)))
+	}
+	replaceForTest(t, &sysDirOf, func(path string) (string, error) { return sys + path, nil })
+	volume := func(name string) Own { return Own{Path: "/" + name, Name: "/" + name, Block: true, Format: "raw"} }
+	for name, c := range map[string]struct {
+		o   Own
+		fit bool
+	}{
+		"a file":                {Own{Path: "/thin", Name: "/thin", Format: "qcow2"}, true},
+		"another format":        {Own{Path: "/a", Name: "/a", Format: "vmdk"}, false},
+		"a thick volume":        {volume("thick"), true},
+		"a mirrored volume":     {volume("mirrored"), true},
+		"a thin volume":         {volume("thin"), false},
+		"a volume on VDO":       {volume("nested"), false},
+		"a ZFS volume or a LUN": {Own{Path: "/thick", Block: true, Format: "raw"}, false},
+	} {
+		if got := !c.o.MergesOnRequest(); got != c.fit {
+			t.Errorf("%s: got %t (%s), want %t", name, got, c.o.unfitness(), c.fit)
+		}
+	}
+}
+
+func TestImageWithADataFileHasNoOverlay(t *testing.T) {
+	for features, want := range map[uint64]string{0: "", 1 << 2: "its data is in another file"} {
+		g, path := leftGuest{T: t, h: moveHost(t)}, realTempDir(t)+"/web.qcow2"
+		must(t, os.WriteFile(path, qcow2.Header{Features: features}.Bytes(), 0o600))
+		var err error
+		if g.uuid, err = g.leave("web", Image{Path: path, Format: "qcow2"}); g.own().Unfit != want || err != nil {
+			t.Errorf("got %q and %v, want %q", g.own().Unfit, err, want)
+		}
+	}
+}
+
+func TestSharedImageThatAnotherHostUsesStaysInPlace(t *testing.T) {
+	for _, c := range []struct {
+		shared, used bool
+		err          error
+		want         string
+	}{{false, true, nil, ""}, {true, false, nil, ""}, {true, true, nil, ErrImageInUse.Error()}, {true, false, errTimeout, errTimeout.Error()}} {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
+			g := leftFile(t)
+			g.changeOwn(func(o *Own) { o.Shared = c.shared })
+			d := g.runsFrom(onReplica)
+			d.UsedElsewhere = func(context.Context, Own) (bool, error) { return c.used, c.err }
+			wantError(t, SetAside(t.Context(), g.h, g.uuid, d), c.want)
+			if g.own().IsAside != (c.want == "") {
+				t.Errorf("got %+v, want it set aside only without an error", g.own())
+			}
+		})
+	}
+}
+
+func TestProcessKeepsAFileThatHasLostItsName(t *testing.T) {
+	path := writeImage(t, t.TempDir()+"/template")
+	opened, err := os.Open(path)
 	must(t, err)
-	must(t, writer.Close())
+	defer opened.Close()
+	must(t, os.Rename(writeImage(t, path+".new"), path))
+	files, err := FilesOpenIn(os.Getpid())
+	must(t, err)
+	replacement, err := os.Open(path)
+	must(t, err)
+	defer replacement.Close()
+	if !files.Has(opened) || files.Has(replacement) {
+		t.Errorf("got %t for the open file and %t for its replacement, want only the first", files.Has(opened), files.Has(replacement))
+	}
+	_, err = FilesOpenIn(-1)
+	wantError(t, err, "no such file")
 }

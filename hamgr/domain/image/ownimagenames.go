@@ -60,12 +60,34 @@ func nameToChange(ctx context.Context, path string) (string, error) {
 			return asuser.Read(path, filepath.EvalSymlinks)
 		}
 
-		var st unix.Stat_t
-		if err := unix.Stat(path, &st); err != nil {
+		sys, err := sysDirOf(path)
+		if err != nil {
 			return "", err
 		}
-		return logicalVolume(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev)), names), nil
+		return logicalVolume(sys, names), nil
 	})
+}
+
+// sysDirOf returns the directory in /sys that describes a block device. Tests replace it.
+var sysDirOf = func(path string) (string, error) {
+	var st unix.Stat_t
+	err := unix.Stat(path, &st)
+	return fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev)), err
+}
+
+// isThin reports whether a logical volume is known to lie in a thin or VDO pool, or to be a snapshot.
+func isThin(path string) bool {
+	sys, err := sysDirOf(path)
+	return err == nil && liesOnPool(sys)
+}
+
+// poolLayer matches the device mapper's UUID of the devices that LVM puts below such volumes.
+var poolLayer = regexp.MustCompile(`^LVM-.*-(tpool|pool|vpool|cow)\s*$`)
+
+func liesOnPool(sys string) bool {
+	uuid, _ := os.ReadFile(sys + "/dm/uuid") // Other devices lack it.
+	below, _ := filepath.Glob(sys + "/slaves/*")
+	return poolLayer.Match(uuid) || slices.ContainsFunc(below, liesOnPool)
 }
 
 // linkChain returns path, and the names to which it leads through symbolic links.
@@ -207,9 +229,9 @@ func lvm(ctx context.Context, args ...string) error {
 	})
 }
 
-// setReadOnly changes whether the device at path can be written to. For a logical volume that outlasts a reboot, unless
-// LVM refuses, as it does for a volume with snapshots.
-func (o Own) setReadOnly(ctx context.Context, path string, readOnly bool) error {
+// setReadOnly changes whether the device at path can be written to. For a logical volume that outlasts a reboot, and keeps
+// LVM from merging a snapshot into it. If LVM refuses, the kernel's flag is set instead, and the volume is unfit.
+func (o *Own) setReadOnly(ctx context.Context, path string, readOnly bool) error {
 	permission, flag := "rw", 0
 	if readOnly {
 		permission, flag = "r", 1
@@ -218,25 +240,52 @@ func (o Own) setReadOnly(ctx context.Context, path string, readOnly bool) error 
 	if o.Name != "" { // LVM also fails if there is nothing to change, so only the result counts.
 		lvmErr = lvm(ctx, "lvchange", "--permission", permission, path)
 	}
-
-	return changeStorage(ctx, path, func() error {
-		f, err := os.Open(path)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		// The kernel's flag is separate from LVM's, so lvchange alone could no longer make the volume writable.
-		if now, err := unix.IoctlGetUint32(int(f.Fd()), unix.BLKROGET); err == nil && int(now) == flag {
-			return nil
-		}
-		if err := unix.IoctlSetPointerInt(int(f.Fd()), unix.BLKROSET, flag); err != nil {
-			return &fs.PathError{Op: "change the write protection of", Path: path, Err: err}
-		}
-		if now, err := unix.IoctlGetUint32(int(f.Fd()), unix.BLKROGET); err != nil || int(now) != flag {
-			return errors.Join(fmt.Errorf("%s is still read-only", path), lvmErr, err)
-		}
+	// The kernel's flag is separate from LVM's, so lvchange alone could no longer make the volume writable.
+	if now, err := isReadOnly(ctx, path); err == nil && now == readOnly {
 		return nil
+	}
+	if readOnly && o.Unfit == "" {
+		o.Unfit = "LVM did not make it read-only"
+	}
+
+	err := changeStorage(ctx, path, func() error {
+		_, err := readImage(path, func(f *os.File) (any, error) { return nil, unix.IoctlSetPointerInt(int(f.Fd()), unix.BLKROSET, flag) })
+		return err
 	})
+	if err != nil {
+		return fmt.Errorf("change the write protection of %s: %w", path, err)
+	}
+	if now, err := isReadOnly(ctx, path); err != nil || now != readOnly {
+		return errors.Join(fmt.Errorf("%s is still read-only", path), lvmErr, err)
+	}
+	return nil
+}
+
+// isReadOnly reports whether a block device refuses writes. It does not open the device, which would make it busy.
+func isReadOnly(ctx context.Context, path string) (bool, error) {
+	return storageid.Call(ctx, path, func() (bool, error) {
+		sys, err := sysDirOf(path)
+		if err != nil {
+			return false, &fs.PathError{Op: "stat", Path: path, Err: err}
+		}
+		flag, err := os.ReadFile(sys + "/ro")
+		return strings.TrimSpace(string(flag)) == "1", err
+	})
+}
+
+// checkUnclaimed returns ErrImageInUse if a block device is mounted, or lies below another one. Neither takes a lock.
+func checkUnclaimed(ctx context.Context, path string) error {
+	_, err := storageid.Call(ctx, path, func() (any, error) {
+		f, err := os.OpenFile(path, os.O_RDONLY|unix.O_EXCL, 0)
+		if err != nil {
+			return nil, err
+		}
+		return nil, f.Close()
+	})
+	if errors.Is(err, unix.EBUSY) {
+		return ErrImageInUse
+	}
+	return err
 }
 
 // queryLock is F_OFD_GETLK. Tests replace it.

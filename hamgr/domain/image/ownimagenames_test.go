@@ -90,8 +90,8 @@ func TestLinksOfTheOwnerAreLeftAlone(t *testing.T) {
 func TestWriteProtectionNeedsADevice(t *testing.T) {
 	path := writeImage(t, t.TempDir()+"/file")
 	for _, readOnly := range []bool{true, false} {
-		wantError(t, Own{}.setReadOnly(t.Context(), path, readOnly), "change the write protection of "+path)
+		wantError(t, new(Own).setReadOnly(t.Context(), path, readOnly), "change the write protection of "+path)
 	}
-	wantError(t, Own{}.setReadOnly(t.Context(), path+".missing", true), "no such file")
+	wantError(t, new(Own).setReadOnly(t.Context(), path+".missing", true), "no such file")
 	wantError(t, checkUnlocked(t.Context(), path+".missing"), "no such file")
 }

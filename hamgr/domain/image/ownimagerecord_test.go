@@ -185,7 +185,7 @@ func TestOwnImagesThatCannotBeABase(t *testing.T) {
 		"Ceph":         {rbdDiskXML("vda", "a"), "rbd://m1/vms/a", "QEMU reaches it over the network"},
 	} {
 		h := recordHost(t)
-		must(t, recordSession(t, h, c.xml, Disk{Target: "vda", Image: Image{Path: c.path}}))
+		must(t, recordSession(t, h, c.xml, Disk{Target: "vda", Image: Image{Path: c.path, Format: "raw"}}))
 		if got := recordedImages(t, h, "u"); len(got) != 1 || got[0].Unfit != c.unfit || got[0].ID.Name != c.path {
 			t.Errorf("%s: got %+v, want one image with the reason %q", name, got, c.unfit)
 		}

@@ -51,8 +51,8 @@ func TidyOwn(ctx context.Context, h *virt.Host, uuid string, isProtected, isFree
 
 // tidyAside is TidyOwn for an image that was set aside. It reports whether its name is taken.
 func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken bool, err error) {
-	// Such an image gives no sign of its deletion, other than that its owner has reused it.
-	if o.Name == "" && !protected && (o.onNetwork() || o.Check(ctx).State == storageid.Changed) {
+	o.Unfit = o.unfitness()
+	if o.Name == "" && !protected && (o.onNetwork() || e.isReleased(ctx, *o)) {
 		o.IsAside, o.Aside, o.Retired = false, "", true
 		return false, nil
 	}
@@ -77,8 +77,8 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	if !protected || o.Retired { // Its owner may do anything with the name.
 		return false, nil
 	}
-	if err := e.protect(ctx, o); err != nil || o.Name == "" {
-		return false, err
+	if o.Name == "" {
+		return false, nil
 	}
 
 	entry, err := lookAt(ctx, o.Name)
@@ -92,6 +92,14 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	}
 	used, err := InUse(ctx, e.host, []string{o.Name}, e.uuid)
 	return !used && err == nil, err
+}
+
+// isReleased reports whether a device that keeps its name belongs to its owner again. It gives no sign of its deletion or
+// reuse, other than that it is writable.
+func (e *ownEdit) isReleased(ctx context.Context, o Own) bool {
+	readOnly, err := isReadOnly(ctx, o.Aside)
+	above, unknown := OverlaysOn(ctx, e.host, e.uuid, o)
+	return o.Check(ctx).State == storageid.Changed || !readOnly && len(above) == 0 && err == nil && unknown == nil
 }
 
 // tidyLinkBack removes the link at the set-aside name of an image that is in place, once nothing refers to that name.

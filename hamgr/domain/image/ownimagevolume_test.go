@@ -10,7 +10,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/storageid"
-	"github.com/hamgr/hamgr/storage"
 )
 
 // leftVolume is a leftGuest whose image is a logical volume. That is a link to a loop device, and a script in the place
@@ -27,6 +26,7 @@ func newLeftVolume(t *testing.T) leftVolume {
 echo "$@" >>"$0.log"
 if [ -e "$0.broken" ]; then echo "locking failed"; exit 5; fi
 if [ "$1" = lvrename ]; then mv -T "$2" "$3"; fi
+if [ "$1" = lvchange ] && [ ! -e "$0.refuses" ]; then blockdev --set$([ "$3" = r ] && echo ro || echo rw) "$4"; fi
 `
 	must(t, os.WriteFile(v.bin+"/lvm", []byte(script), 0o700))
 	t.Setenv("PATH", v.bin+":"+os.Getenv("PATH"))
@@ -34,7 +34,7 @@ if [ "$1" = lvrename ]; then mv -T "$2" "$3"; fi
 	path := realTempDir(t) + "/web"
 	must(t, os.Symlink(v.device, path))
 	v.leftGuest = newLeftGuest(t, path)
-	changeRecordedImage(t, v.h, v.uuid, func(o *Own) { o.Name = path })
+	changeRecordedImage(t, v.h, v.uuid, func(o *Own) { o.Name, o.Unfit = path, "" })
 	return v
 }
 
@@ -56,17 +56,7 @@ func (v leftVolume) wantWritable(want bool) {
 	}
 }
 
-// reboot loses the write protection of the device.
-func (v leftVolume) reboot() {
-	before := storage.BootID
-	storage.BootID = func() string { return before() + "+" }
-	v.Cleanup(func() { storage.BootID = before })
-	must(v.T, Own{}.setReadOnly(v.Context(), v.device, false))
-}
-
-func (v leftVolume) overwrite() {
-	must(v.T, os.WriteFile(v.device, make([]byte, 1<<20), 0o600))
-}
+func (v leftVolume) makeWritable() { must(v.T, new(Own).setReadOnly(v.Context(), v.device, false)) }
 
 func TestVolumeIsWritableOnlyForItsGuest(t *testing.T) {
 	const protect, unprotect = "lvchange --permission r web-hamgr-base", "lvchange --permission rw web-hamgr-base"
@@ -93,26 +83,28 @@ func TestVolumeIsWritableOnlyForItsGuest(t *testing.T) {
 	v.wantLVM("lvchange --permission rw web")
 }
 
-func TestVolumeIsProtectedAgainAfterAReboot(t *testing.T) {
-	for name, c := range map[string]struct {
-		before   func(leftVolume)
-		writable bool
-	}{
-		"as it was":       {func(leftVolume) {}, false},
-		"with other data": {leftVolume.overwrite, true},
-		"during a merge":  {func(v leftVolume) { must(v.T, BeginMerge(v.Context(), v.h, v.uuid, "vda")) }, true},
-		"without a means to recognize it": {func(v leftVolume) {
-			changeRecordedImage(v.T, v.h, v.uuid, func(o *Own) { o.Samples = nil })
-		}, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			v := newLeftVolume(t)
-			must(t, v.setAside())
-			v.reboot()
-			c.before(v)
-			v.tidy(true)
-			v.wantWritable(c.writable)
-		})
+// LVM merges a snapshot only into a writable volume.
+func TestWritableVolumeHasChanged(t *testing.T) {
+	v := newLeftVolume(t)
+	must(t, v.setAside())
+	v.makeWritable()
+	v.tidy(true)
+	v.wantCheck(storageid.Changed)
+	wantError(t, v.beginMerge(), "has been made writable")
+
+	t.Log("An overlay from an earlier release on any other device stays usable.")
+	v.changeOwn(func(o *Own) { o.Unfit = "it is thin" })
+	v.wantCheck(storageid.Present)
+	must(t, v.beginMerge())
+}
+
+func TestVolumeThatLVMLeavesWritableHasNoOverlay(t *testing.T) {
+	v := newLeftVolume(t)
+	newFile(t, v.bin+"/lvm.refuses")
+	must(t, v.setAside())
+	v.wantWritable(false)
+	if o := v.own(); !o.IsAside || !o.MergesOnRequest() {
+		t.Errorf("got %+v, want a volume that is set aside, but unfit", o)
 	}
 }
 
@@ -184,8 +176,7 @@ func TestDeviceThatKeepsItsName(t *testing.T) {
 		v := start(t)
 		v.tidy(false)
 		v.wantCheck(storageid.Present)
-		v.reboot()
-		v.overwrite()
+		v.makeWritable()
 		v.tidy(true)
 		if o := v.own(); !o.IsAside {
 			t.Errorf("got %+v, want the record to last for as long as the protection", o)
@@ -197,18 +188,23 @@ func TestDeviceThatKeepsItsName(t *testing.T) {
 
 func TestUnreadableDeviceHasNotChanged(t *testing.T) {
 	dir := t.TempDir()
-	o := Own{Path: dir, Aside: dir, IsAside: true, Block: true, Samples: map[int64]uint32{0: 1}}
+	o := Own{Path: dir, Aside: dir, IsAside: true, Block: true, Name: dir, Format: "raw"}
 	if got := o.Check(t.Context()); got.State != storageid.Unreachable || got.Err == nil {
 		t.Errorf("got %v and %v, want an unknown result", got.State, got.Err)
 	}
 }
 
-func TestFailureToChangeTheWriteProtectionIsReported(t *testing.T) {
-	g := leftFile(t)
-	changeRecordedImage(t, g.h, g.uuid, func(o *Own) { o.Block, o.Name = true, "" }) // A file has no such flag.
-	wantError(t, g.setAside(), "change the write protection")
-	_, tidyErr := TidyOwn(t.Context(), g.h, g.uuid, func() bool { return true }, func() bool { return false })
-	for _, err := range []error{tidyErr, g.reclaim(), BeginMerge(t.Context(), g.h, g.uuid, "vda"), g.giveBack()} {
-		wantError(t, err, "change the write protection")
-	}
+// A mount and the device mapper claim a device in this way. Neither takes a lock.
+func TestMountedDeviceIsNotSetAside(t *testing.T) {
+	bothWays(t, "mounted", func(t *testing.T, mounted bool) {
+		v := newLeftVolume(t)
+		if mounted {
+			f, err := os.OpenFile(v.device, os.O_RDWR|os.O_EXCL, 0)
+			must(t, err)
+			defer f.Close()
+		}
+		if err := v.setAside(); errors.Is(err, ErrImageInUse) != mounted {
+			t.Errorf("got %v, want a refusal: %t", err, mounted)
+		}
+	})
 }

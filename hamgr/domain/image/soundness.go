@@ -199,7 +199,7 @@ func (e *ownEdit) beginRepair(ctx context.Context, o *Own) (err error) {
 	if o.Repaired, err = versionOfBase(ctx, o.Aside); err != nil {
 		return err
 	}
-	o.Repairing, o.Boot = true, ""
+	o.Repairing = true
 	if err := e.save(); err != nil || !o.Block {
 		return err
 	}
@@ -217,14 +217,13 @@ func (e *ownEdit) endRepair(ctx context.Context, o *Own) (err error) {
 	if o.Repaired, err = versionOfBase(ctx, o.Aside); err != nil {
 		return err
 	}
-	if err := o.sample(ctx); err != nil {
-		return err
+	if o.Block {
+		if err := o.setReadOnly(ctx, o.Aside, true); err != nil {
+			return err
+		}
 	}
 	o.Repairing = false
-	if err := e.save(); err != nil {
-		return err
-	}
-	return e.protect(ctx, o)
+	return e.save()
 }
 
 // dataVersion returns the version by which overlays know a set-aside file. A repair changes the file, but not its data.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskusage"
@@ -98,10 +99,11 @@ func findLoss(ctx context.Context, n *node.Node, info virt.Info) error {
 		if !filepath.IsAbs(path) {
 			continue
 		}
-		_, err := storageid.Once(ctx, diskTimeout, "read "+path, func() ([]string, error) { return readHeaders(path) })
+		isRaw := disk.Driver != nil && disk.Driver.Type == "raw" // Its guest can write any header.
+		missing, err := storageid.Once(ctx, diskTimeout, "read "+path, func() (string, error) { return findMissing(path, isRaw) })
 		switch {
-		case errors.Is(err, fs.ErrNotExist):
-			return fmt.Errorf("%s %w on %s", path, errMissing, n.Name)
+		case missing != "":
+			return fmt.Errorf("%s %w on %s", missing, errMissing, n.Name)
 		case diskhealth.IsDeviceError(err):
 			n.Storage.NoteError(path, err)
 			return fmt.Errorf("%s cannot be read on %s: %w", path, n.Name, err)
@@ -110,12 +112,19 @@ func findLoss(ctx context.Context, n *node.Node, info virt.Info) error {
 	return nil
 }
 
-// readHeaders reads what QEMU reads first of an image and of its backing files.
-func readHeaders(path string) (chain []string, err error) {
-	if _, err := os.Stat(path); err != nil {
-		return nil, err
+// findMissing reads what QEMU reads first of an image and of its backing files, and returns the one that does not exist.
+func findMissing(path string, isRaw bool) (missing string, err error) {
+	chain, err := storage.BackingChain(path)
+	if err != nil {
+		return "", err
 	}
-	return storage.BackingChain(path)
+	if n := len(chain); n > 0 && !isRaw && !strings.Contains(chain[n-1], ":") { // Otherwise it may be on the network.
+		path = chain[n-1]
+	}
+	if _, err = os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return path, nil
+	}
+	return "", err
 }
 
 // changedWhileOff looks for changes that are too recent for the cluster to know. A disk that hangs counts as

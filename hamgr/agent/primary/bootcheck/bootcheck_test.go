@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
 )
@@ -221,5 +222,26 @@ func TestImageWithoutAnAbsolutePathIsNotMissing(t *testing.T) {
 	info.Domain.Devices.Disks[0].Source.File.File = "images/vda.raw"
 	if got := findLoss(t.Context(), s.node, info); got != nil {
 		t.Errorf("got %v, want no loss", got)
+	}
+}
+
+// A guest that is off on an overlay needs its set-aside image too. Its replica has the whole disk.
+func TestStartWithoutTheImageBelowAnOverlay(t *testing.T) {
+	for name, lost := range map[string]string{"control: the overlay is deleted": "/vda.raw", "the base is deleted": "/web.hamgr-base"} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			s, base := newSite(t, dir), dir+"/web.hamgr-base"
+			var stat unix.Stat_t
+			check.Must(t, errors.Join(os.WriteFile(base, []byte("data"), 0o600),
+				os.WriteFile(s.image, qcow2.Header{BackingFile: base, BackingFormat: "raw"}.Bytes(), 0o600), unix.Stat(s.image, &stat)))
+			check.Must(t, durable.Record[any](s.node.NoteOf("images", uuid)).Store(map[string][]map[string]any{"images": {{
+				"target": "vda", "path": s.image, "inode": stat.Ino, "size": stat.Size, "written_ns": stat.Mtim.Nano(),
+			}}}))
+
+			check.Must(t, os.Remove(dir+lost))
+			if err := s.start(errors.New("no such file")); !s.guest().BootsSpare("h2") {
+				t.Errorf("got %v, want a start from the complete replica", err)
+			}
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package diskmirror
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -23,6 +24,8 @@ type handoverWatch struct {
 	files []*os.File
 	// shared means that closing one of them may wait for a server.
 	shared bool
+	// templates has the versions of the backing files at the start of the session.
+	templates []storage.FileVersion
 
 	// paused has the versions of files at the final commit. It is nil if the guest may have run here since.
 	paused   []storage.FileVersion
@@ -32,12 +35,18 @@ type handoverWatch struct {
 // open starts to watch a session's images. It fails if a change to one of them could go unnoticed.
 func (w *handoverWatch) open(s Session) error {
 	w.close()
+	inQEMU, unknown := image.FilesOpenIn(s.Info.PID)
 	for _, disk := range guestxml.WritableDisks(s.Info.Domain) {
 		i := slices.IndexFunc(s.Volumes, func(v image.Disk) bool { return v.Target == disk.Target.Dev })
 		if err := w.openChain(s.Volumes[i], disk); err != nil {
 			w.close()
 			return fmt.Errorf("disk %s: %w", disk.Target.Dev, err)
 		}
+	}
+
+	if i := slices.IndexFunc(w.files, func(f *os.File) bool { return !inQEMU.Has(f) }); i >= 0 {
+		defer w.close()
+		return cmp.Or(unknown, fmt.Errorf("%s has been replaced since QEMU opened it", w.files[i].Name()))
 	}
 	return nil
 }
@@ -49,14 +58,18 @@ func (w *handoverWatch) openChain(volume image.Disk, disk *libvirtxml.DomainDisk
 	}
 
 	w.shared = w.shared || volume.Shared != ""
-	for _, path := range paths {
+	for n, path := range paths {
 		f, err := asuser.Read(path, os.Open)
 		if err != nil {
 			return err
 		}
 		w.files = append(w.files, f)
-		if _, err := storage.VersionOfOpen(f); err != nil {
+		version, err := storage.VersionOfOpen(f)
+		if err != nil {
 			return err
+		}
+		if n > 0 {
+			w.templates = append(w.templates, version)
 		}
 		if formatOf(volume) == "raw" {
 			continue
@@ -152,6 +165,11 @@ func (w *handoverWatch) flush() ([]storage.FileVersion, error) {
 	}
 	if !slices.EqualFunc(w.paused, now, storage.FileVersion.SameWrites) {
 		return nil, errors.New("they were written after the last checkpoint")
+	}
+	for _, template := range w.templates { // The replica has its earlier data.
+		if !slices.ContainsFunc(now, template.SameWrites) {
+			return nil, fmt.Errorf("%s was written during the session", template.Path)
+		}
 	}
 	return now, nil
 }

@@ -8,6 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
 )
@@ -45,5 +49,46 @@ func TestRecordedImageSurvivesPowerCut(t *testing.T) {
 	check.Must(t, errors.Join(err, v.CutPower(), v.PowerOn()))
 	if got, err := os.ReadFile(filepath.Join(v.Dir(), "vda.raw")); err != nil || !bytes.Equal(got, megabyte) {
 		t.Errorf("got %d bytes and error %v, want the whole image", len(got), err)
+	}
+}
+
+// A template is what QEMU has open. An overlay on top of another one would give the guest other data.
+func TestNoHandoverOverAnotherTemplate(t *testing.T) {
+	for name, c := range map[string]struct{ replaced, written bool }{
+		"unchanged": {}, "replaced before the session": {replaced: true}, "written during the session": {written: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			clone, template := dir+"/clone.qcow2", dir+"/template.raw"
+			check.Must(t, errors.Join(os.WriteFile(template, megabyte, 0o600), os.Chtimes(template, time.Unix(1, 0), time.Unix(1, 0)),
+				os.WriteFile(clone, qcow2.Header{BackingFile: template, BackingFormat: "raw"}.Bytes(), 0o600)))
+			for _, path := range []string{clone, template} { // This process takes the place of QEMU.
+				f, err := os.Open(path)
+				check.Must(t, err)
+				defer f.Close()
+			}
+			if c.replaced {
+				check.Must(t, errors.Join(os.Remove(template), os.WriteFile(template, megabyte, 0o600)))
+			}
+
+			domain, err := guestxml.Parse(`<domain><devices><disk type='file'><source file='` + clone + `'/><target dev='vda'/>
+				<backingStore type='file'><format type='raw'/><source file='` + template + `'/></backingStore></disk></devices></domain>`)
+			check.Must(t, err)
+			var w handoverWatch
+			defer w.close()
+			err = w.open(Session{
+				Info:    virt.Info{PID: os.Getpid(), Domain: domain},
+				Volumes: []image.Disk{{Target: "vda", Image: image.Image{Path: clone, Format: "qcow2"}}},
+			})
+			if c.written {
+				check.Must(t, os.WriteFile(template, megabyte, 0o600))
+			}
+			if w.pause(); err == nil {
+				_, err = w.flush()
+			}
+			if (err != nil) != (c.replaced || c.written) {
+				t.Errorf("got %v, want a handover only if the template is unchanged", err)
+			}
+		})
 	}
 }
