@@ -68,6 +68,9 @@ func (o ownOverlay) estimate(ctx context.Context, h *virt.Host, uuid string) (ti
 
 // checkAutomatic returns what a merge would copy, or an error if the owner has to ask for it.
 func (o ownOverlay) checkAutomatic(ctx context.Context) (mergeWork, error) {
+	if o.own.MergesOnRequest() {
+		return mergeWork{}, errors.New("such an image is merged only on request")
+	}
 	w, err := storageid.Once(ctx, storageid.WorkPatience, "read "+o.path, func() (mergeWork, error) { return o.survey(ctx) })
 	if err != nil {
 		return w, err
@@ -146,7 +149,7 @@ func (o ownOverlay) checkSpace(ctx context.Context, w mergeWork) error {
 	return err
 }
 
-// growthOf returns by how many bytes a merge makes an image file grow.
+// growthOf returns by how many bytes a merge makes a qcow2 or raw file grow.
 func growthOf(ctx context.Context, path, format string, w mergeWork) (uint64, error) {
 	f, err := openSparse(path, os.O_RDONLY)
 	if err != nil {
@@ -158,7 +161,7 @@ func growthOf(ctx context.Context, path, format string, w mergeWork) (uint64, er
 			return f.growthOfQcow2(ctx, tables, w.data)
 		}
 	}
-	if format != "raw" {
+	if format == "qcow2" {
 		return w.bytes, nil
 	}
 
@@ -207,7 +210,7 @@ func ExpectedGrowth(overlay string) (uint64, error) {
 
 // checkFits returns an error if the disk has become larger than its raw device, which a merge cannot extend.
 func (o ownOverlay) checkFits(ctx context.Context) error {
-	if !o.own.Block || o.own.Format != "raw" {
+	if !o.own.Block || o.own.Format != "raw" && o.own.Format != "host_device" {
 		return nil
 	}
 	device := o.own.Location()

@@ -63,8 +63,7 @@ func TestMergeNeedsSpaceOnlyForWhatTheImageLacks(t *testing.T) {
 		"a sparse raw image":        {Own{Format: "raw"}, raw(func(f *os.File) error { return errors.Join(twoClusters(f), f.Truncate(costDisk)) }), 2},
 		"a shorter raw image":       {Own{Format: "raw"}, raw(twoClusters), 2},
 		"a preallocated raw image":  {Own{Format: "raw"}, raw(func(f *os.File) error { return unix.Fallocate(int(f.Fd()), 0, 0, costDisk) }), 0},
-		"another format":            {Own{Format: "vmdk"}, raw(twoClusters), 4},
-		"a block device":            {Own{Format: "qcow2", Block: true}, clusters(), 0},
+		"a block device":            {Own{Format: "qcow2", Block: true, Name: "/dev/vg/g1"}, clusters(), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -160,6 +159,19 @@ func TestOnlyDisksThatCanBeMergedAreEstimated(t *testing.T) {
 	if disks, _, err := EstimateReturn(t.Context(), g.host, g.inspect()); disks != 0 || !strings.Contains(err.Error(), "could fill") {
 		t.Errorf("got %d disks and %v, want none for lack of space", disks, err)
 	}
+}
+
+func TestImageThatCouldChangeUnnoticedIsMergedOnlyOnRequest(t *testing.T) {
+	g := newReturnedGuest(t)
+	g.withQEMU()
+	g.changeOwn(func(o *Own) { o.Unfit = "it is a thin volume" })
+	if disks, _, err := EstimateReturn(t.Context(), g.host, g.inspect()); disks != 0 {
+		t.Errorf("got %d disks and %v, want none", disks, err)
+	}
+	wantError(t, g.runReturn(t.Context(), time.Hour), "only on request")
+	g.wantUntouchedImage()
+	must(t, g.runReturn(t.Context(), 0))
+	g.wantDisk(true)
 }
 
 func TestDiskThatHasOutgrownItsDeviceIsNotMerged(t *testing.T) {
