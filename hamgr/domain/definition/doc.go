@@ -6,6 +6,7 @@
 //
 //	the next start  start.go, next*.go, withimages.go, record.go, digest.go
 //	its files       firmware.go, permissions.go, preserve.go
+//	snapshots       stored.go, storedwatch.go
 //	tuning          tune*.go
 //	restores        restore*.go
 //	removal         undefine*.go, replaceable.go, cleanup.go

@@ -1,12 +1,16 @@
 package virt
 
 import (
+	"cmp"
+	"fmt"
+	"regexp"
 	"strconv"
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 )
 
 // This file converts between the XML that the user wrote and the XML that hamgr sends to other hosts. The latter
@@ -26,6 +30,62 @@ func UserXML(xml string) (string, error) {
 	restoreOriginal(t, m)
 	t.DoNotAwaitState()
 	return t.String(), nil
+}
+
+// RemoveAdditions removes what a standby's start has added to a guest from a definition that was copied from the running
+// guest, and reports whether it has changed t. Unlike UserXML, it keeps the CPU and whatever the owner has edited since.
+// With keepMemory, it also keeps a standby's shared memory, and then the mark, which has the owner's settings for that.
+func RemoveAdditions(t guestxml.Tree, keepMemory bool) bool {
+	m := MarkOf(t)
+	if m == nil || m.State != MarkActive { // A replica's definition must not become able to boot.
+		return false
+	}
+	before := t.String()
+	t.DoNotAwaitState()
+	restoreOutputFiles(t, m.Original)
+	for i, nic := range t.Devices("interface") {
+		if standbyTap.MatchString(TargetDev(nic)) {
+			tap := m.Original.FindElement(fmt.Sprintf("interface[@index='%d']", i))
+			SetTapName(nic, tap.NotNil().SelectAttrValue("dev", ""))
+		}
+	}
+
+	if !m.Moves && memorySource(t.Element) == "memfd" {
+		if keepMemory && memorySource(m.Original) != "memfd" {
+			return t.String() != before
+		}
+		restoreMemory(t, m.Original)
+	}
+	t.SetOwn(MarkNamespace, nil)
+	return true
+}
+
+// standbyTap matches the names that hamgr generates for the taps of a standby.
+var standbyTap = regexp.MustCompile("^" + hostnet.TapPrefix + "[0-9a-f]{9,}$")
+
+func memorySource(e *etree.Element) string {
+	return e.FindElement("memoryBacking/source").NotNil().SelectAttrValue("type", "")
+}
+
+// restoreMemory replaces the shared memory of a standby with the owner's settings.
+func restoreMemory(t guestxml.Tree, original *etree.Element) {
+	backing := cmp.Or(CopyElement(original.SelectElement("memoryBacking")), etree.NewElement("memoryBacking"))
+	for _, name := range []string{"hugepages", "locked"} { // A standby keeps these, so any difference is an edit.
+		guestxml.Put(backing, name, CopyElement(t.FindElement("memoryBacking/"+name)))
+	}
+	if len(backing.ChildElements()) == 0 {
+		backing = nil
+	}
+	guestxml.Put(t.Element, "memoryBacking", backing)
+
+	t.RestorePrivateDIMMs(original)
+	for _, private := range original.FindElements("cpu/numa/cell[@memAccess='private']") {
+		for _, cell := range t.FindElements("cpu/numa/cell") {
+			if cell.SelectAttrValue("id", "") == private.SelectAttrValue("id", "") {
+				cell.CreateAttr("memAccess", "private")
+			}
+		}
+	}
 }
 
 // ParseUserXML returns the parsed result of UserXML.

@@ -1,0 +1,106 @@
+package definition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/beevik/etree"
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+)
+
+// A guest that has moved runs in a QEMU that was started as a standby, with "-incoming defer". libvirt cannot remove that
+// argument from the live definition, and copies it into each snapshot. So does an owner who defines a guest or a clone
+// from the output of virsh dumpxml. A QEMU that is started from such a copy waits forever, so this file corrects them.
+//
+// Saved memory needs no correction, because libvirt passes the same argument to load it. Neither do checkpoints, whose
+// definitions are never started.
+
+// snapshotDir is where libvirt stores the metadata of snapshots, in a directory for each domain. Tests replace it.
+var snapshotDir = "/var/lib/libvirt/qemu/snapshot"
+
+// cleanDefinition removes hamgr's additions from a domain's persistent definition.
+func cleanDefinition(ctx context.Context, h *virt.Host, name string) error {
+	old, err := h.PersistentDefinition(ctx, name)
+	if err != nil || old == "" {
+		return err
+	}
+	t, err := guestxml.ReadTree(old)
+	if err != nil {
+		return err
+	}
+	needsSharedMemory := t.FindElement("devices/filesystem/driver[@type='virtiofs']") != nil ||
+		t.FindElement("devices/*[@type='vhostuser']") != nil
+	if !virt.RemoveAdditions(t, needsSharedMemory) {
+		return nil
+	}
+	return h.Redefine(ctx, name, old, t.String())
+}
+
+// cleanSnapshots removes hamgr's additions from a domain's snapshots.
+func cleanSnapshots(ctx context.Context, h *virt.Host, name string) error {
+	return editSnapshots(ctx, h, name, cleanSnapshot)
+}
+
+// cleanSnapshot keeps the kind of memory that the guest was running with, because libvirt refuses to change that.
+// Deleting the snapshot's metadata and creating it again would get around it, but would hide the snapshot for a moment.
+func cleanSnapshot(snapshot *etree.Element) (changed bool) {
+	for tag, keepMemory := range map[string]bool{"domain": true, "inactiveDomain": false} {
+		if e := snapshot.SelectElement(tag); e != nil {
+			changed = virt.RemoveAdditions(guestxml.Tree{Element: e}, keepMemory) || changed
+		}
+	}
+	return changed
+}
+
+// editSnapshots redefines those snapshots of a domain that edit changes. An error for one does not affect the others.
+func editSnapshots(ctx context.Context, h *virt.Host, name string, edit func(*etree.Element) (changed bool)) error {
+	return h.WithDomain(ctx, name, "update the snapshots of", func(d *libvirt.Domain) error {
+		snapshots, err := d.ListAllSnapshots(0)
+		for i := range snapshots {
+			if failure := editSnapshot(d, &snapshots[i], edit); !virt.HasCode(failure, libvirt.ERR_NO_DOMAIN_SNAPSHOT) {
+				err = errors.Join(err, failure)
+			}
+			_ = snapshots[i].Free()
+		}
+		return err
+	})
+}
+
+func editSnapshot(d *libvirt.Domain, s *libvirt.DomainSnapshot, edit func(*etree.Element) bool) error {
+	old, err := s.GetXMLDesc(libvirt.DOMAIN_SNAPSHOT_XML_SECURE)
+	if err != nil {
+		return err
+	}
+	t, err := guestxml.ReadTree(old)
+	if err != nil || !edit(t.Element) {
+		return err
+	}
+
+	// libvirt forgets a snapshot whose new metadata it cannot write.
+	const reserve = 1 << 20
+	var fs unix.Statfs_t
+	if unix.Statfs(snapshotDir, &fs) == nil && fs.Blocks > 0 && fs.Bfree*uint64(fs.Bsize) < reserve {
+		return fmt.Errorf("%s is full", snapshotDir)
+	}
+	// The redefinition would wait for a deletion that is in progress, and then bring the snapshot back.
+	if job, err := d.GetJobInfo(); err == nil && job.Type != libvirt.DOMAIN_JOB_NONE {
+		return errors.New("libvirt is running a job for the guest")
+	}
+	switch now, err := s.GetXMLDesc(libvirt.DOMAIN_SNAPSHOT_XML_SECURE); {
+	case err != nil:
+		return err
+	case now != old:
+		return errors.New("a snapshot was changed concurrently")
+	}
+
+	updated, err := d.CreateSnapshotXML(t.String(), libvirt.DOMAIN_SNAPSHOT_CREATE_REDEFINE)
+	if err != nil {
+		return err
+	}
+	return updated.Free()
+}
