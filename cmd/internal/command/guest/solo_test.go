@@ -71,3 +71,21 @@ func TestSoloAsksWhetherTheGuestCanBeProtectedAgain(t *testing.T) {
 		t.Errorf("got the queries %q, want %q", queries, want)
 	}
 }
+
+// The cluster calls a guest off for a moment after it has been reverted to a snapshot.
+func TestSoloWaitsForARevertedGuest(t *testing.T) {
+	for running, want := range map[bool]string{true: "web1 is protected: h1 -> h2", false: "web1 is off"} {
+		n := newNode(t)
+		in := func(phase core.Phase, asOf apiv1.AsOf) apiv1.Guest {
+			p := commandtest.Protection(phase, 2, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{} })
+			return apiv1.Guest{ProtectionStatus: p.Protections[0], AsOf: asOf}
+		}
+		off := in(core.Off, "2").Protection
+		n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, nil)}
+		n.Answers["PATCH /v1/protections/web1"] = []any{commandtest.Protection(core.Protected, 1, nil).Protections[0].Protection, off}
+		n.Answers["GET /v1/protections/web1"] = []any{in(core.Solo, "1"), in(core.Protected, "3")}
+		n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{{Domain: "web1", UUID: off.UUID, Node: "h1", Running: running}}}
+		n.Answers["GET /v1/health"] = []any{apiv1.Health{OK: true, Settled: true}}
+		n.Want(t, 0, "", want, "solo", "web1", "--url", n.URL, "--", "true")
+	}
+}

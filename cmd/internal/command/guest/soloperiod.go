@@ -2,6 +2,7 @@ package guest
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
@@ -33,12 +34,39 @@ func (a *app) endSolo(ctx context.Context, domain string, o waitOptions) (core.P
 	requestCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), soloTimeout)
 	defer cancel()
 	p, err := a.Client().Change(requestCtx, domain, apiv1.ChangeRequest{SoloSeconds: new(0)}, false)
-	if err != nil || !o.wait || p.Phase == core.Off {
+	if err != nil || !o.wait {
 		return p, err
 	}
-	if err := a.WaitProtected(ctx, domain, o.timeout); err != nil {
-		return p, err
+	// A revert to a snapshot replaces the guest's QEMU, and the cluster calls the guest off until it has noticed the new one.
+	for range maxRestarts {
+		if p.Phase == core.Off && !a.awaitRestart(ctx, p) {
+			break
+		}
+		if err := a.WaitProtected(ctx, domain, o.timeout); err != nil {
+			return p, err
+		}
+		now, err := a.GuestStatus(ctx, domain)
+		if p = now.Protection; err != nil || p.Phase != core.Off {
+			return p, err
+		}
 	}
-	now, err := a.GuestStatus(ctx, domain)
-	return now.Protection, err
+	return p, nil
+}
+
+// maxRestarts limits how often endSolo waits for a guest that keeps stopping and starting.
+const maxRestarts = 3
+
+// awaitRestart reports whether a guest that was off has been started again. If libvirt runs it, awaitRestart waits until
+// the cluster has noticed that.
+func (a *app) awaitRestart(ctx context.Context, p core.Protection) bool {
+	ctx, cancel := context.WithTimeout(ctx, soloTimeout)
+	defer cancel()
+	guests, _ := a.AllGuests(ctx) // Without an answer, the cluster's state stands.
+	runs := func(g apiv1.HostGuest) bool { return g.UUID == p.UUID && g.Node == p.Primary && g.Running }
+	if !slices.ContainsFunc(guests, runs) {
+		return false
+	}
+	_, err := a.AwaitGuest(ctx, p, func(core.Protection) error { return ctx.Err() },
+		func(now apiv1.ProtectionStatus) (bool, error) { return now.Phase != core.Off, nil })
+	return err == nil
 }
