@@ -160,7 +160,7 @@ func (l *leftImage) listUnused(guest string) (lines []string, err error) {
 }
 
 func TestWhatAHostListsAsUnused(t *testing.T) {
-	const aside, copied = "h1 web1 set-aside yes web1.raw.hamgr-base", "h1 web1 copy yes 4"
+	const aside, copied = "h1 web1 set-aside yes web1.raw.hamgr-base", "h1 web1 copy yes vda.raw"
 	for name, c := range map[string]struct {
 		prepare func(*leftImage)
 		guest   string
@@ -181,7 +181,7 @@ func TestWhatAHostListsAsUnused(t *testing.T) {
 		}, want: []string{"h1 web1 set-aside maybe web1.raw.hamgr-base"}},
 		"libvirt is not there": {
 			prepare: func(l *leftImage) { l.a.node.Libvirt.Close() },
-			want:    []string{"h1 web1 set-aside unknown web1.raw.hamgr-base", "h1 web1 copy unknown 4"},
+			want:    []string{"h1 web1 set-aside unknown web1.raw.hamgr-base", "h1 web1 copy unknown vda.raw"},
 		},
 		"a detached disk": {prepare: func(l *leftImage) {
 			l.must(storage.SetDetached(l.addCopy("vdb.raw", nil), true))

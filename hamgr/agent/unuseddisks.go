@@ -164,17 +164,13 @@ func (a *Agent) unusedCopies(ctx context.Context, g diskstore.Guest, s core.Stat
 		list = append(list, d)
 	}
 
-	detached, _ := a.node.Disks().Detached(g) // A directory that cannot be read is listed as an unknown copy.
 	for _, c := range copies {
-		d := apiv1.UnusedDisk{Kind: apiv1.UnusedCopy, Paths: []string{c.Dir}}
-		beside := func(path string) bool { return filepath.Dir(path) == c.Dir }
-		if len(c.Info.Files) > 0 && slices.ContainsFunc(detached, beside) {
-			d.Paths = slices.Clone(c.Info.Files) // The answer does not hold for the whole directory.
-		}
+		d := apiv1.UnusedDisk{Kind: apiv1.UnusedCopy, Paths: filesOfCopy(c)}
 		if d.Deletable, d.Reason = judgeCopy(c, s); d.Deletable != apiv1.DeletableNo {
 			add(d, c.Info.Files...)
 		}
 	}
+	detached, _ := a.node.Disks().Detached(g) // A directory that cannot be read is listed as an unknown copy.
 	for _, path := range detached {
 		add(apiv1.UnusedDisk{
 			Kind: apiv1.UnusedDetached, Paths: []string{path}, Deletable: apiv1.DeletableMaybe,
@@ -182,6 +178,23 @@ func (a *Agent) unusedCopies(ctx context.Context, g diskstore.Guest, s core.Stat
 		}, path)
 	}
 	return list, nil
+}
+
+// filesOfCopy returns the files that hamgr has created for a copy, with the disks first. Their directory may also have
+// the owner's files, such as the disk of a clone, so it is returned only for a copy whose files are unknown.
+func filesOfCopy(c diskstore.Copy) []string {
+	if len(c.Info.Files) == 0 {
+		return []string{c.Dir}
+	}
+	var disks, others []string
+	for _, path := range c.Info.Files {
+		if image.IsDiskFile(path) {
+			disks = append(disks, path)
+		} else {
+			others = append(others, path)
+		}
+	}
+	return append(disks, others...)
 }
 
 // judgeCopy says whether a copy in disk_dir that no guest uses can be deleted, and why.

@@ -3,6 +3,10 @@ package agent
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
@@ -10,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // An image on the network keeps its name, so the guest's host may have given that to a new one.
@@ -42,5 +47,22 @@ func TestNetworkImageThatTheGuestUsesAgainIsNotDeletable(t *testing.T) {
 				t.Errorf("got %s (%s), want %s", got, why, c.want)
 			}
 		})
+	}
+}
+
+func TestOnlyTheFilesOfACopyAreOffered(t *testing.T) {
+	l := newLeftImage(t)
+	l.unprotect(func(*core.Ended) {})
+	dir := filepath.Join(l.a.node.DiskDir, "web1."+oldUUID, "4")
+	l.must(os.MkdirAll(dir, 0o700))
+	l.must(errors.Join(storage.Record(dir, "vda.raw"),
+		os.WriteFile(dir+"/vda.raw", []byte("data"), 0o600), os.WriteFile(dir+"/vda-clone.raw", nil, 0o600)))
+
+	got, err := l.a.unusedCopies(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.cluster.state)
+	if err != nil || len(got) != 1 || !slices.Equal(got[0].Paths, []string{dir + "/vda.raw"}) {
+		t.Errorf("got %+v and %v, want only hamgr's file", got, err)
+	}
+	if note := (apiv1.KeptDisks{Domain: "web1", Dir: dir}).String(); strings.Contains(note, dir) {
+		t.Errorf("got the note %q, want it not to name the directory", note)
 	}
 }

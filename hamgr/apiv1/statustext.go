@@ -10,11 +10,12 @@ import (
 // String describes the problem to an operator.
 func (o OlderDisks) String() string { return fmt.Sprintf("%s on %s: %s", o.Domain, o.Node, o.Problem) }
 
-// String tells an operator what uses the space, and how to free it.
+// String tells an operator what uses the space, and how to free it. It does not name the directory, which may also
+// contain the owner's files, such as the disk of a clone.
 func (k KeptDisks) String() string {
 	return fmt.Sprintf("holds unused disks of %s that may contain data found nowhere else (%d MiB, last written %s); "+
-		"if you do not need them, remove %s",
-		k.Domain, k.Bytes>>20, k.Written.UTC().Format(time.RFC3339), k.Dir)
+		"if you do not need them, delete the files that hamgr disks lists",
+		k.Domain, k.Bytes>>20, k.Written.UTC().Format(time.RFC3339))
 }
 
 // Condition describes the node's State in words that complete the sentence "h2 is ...".

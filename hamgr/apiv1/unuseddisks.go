@@ -7,7 +7,8 @@ type UnusedDisk struct {
 	Host   string     `json:"host"`
 	Domain string     `json:"domain,omitempty"`
 	Kind   UnusedKind `json:"kind,omitempty"`
-	// Paths has the file, volume or directory, followed by the files in storage pools that it links to.
+	// Paths has the files or the volume, followed by the files in storage pools that they link to. It has a directory
+	// only if that cannot be read.
 	Paths    []string  `json:"paths,omitempty"`
 	Original string    `json:"original,omitempty"` // the name that a set-aside image had
 	Bytes    uint64    `json:"bytes"`              // the space that it occupies; 0 if that is unknown
@@ -23,7 +24,7 @@ type UnusedKind string
 // The kinds of unused disks.
 const (
 	UnusedSetAside UnusedKind = "set-aside" // an image of the owner that the guest has left
-	UnusedCopy     UnusedKind = "copy"      // a directory in disk_dir
+	UnusedCopy     UnusedKind = "copy"      // hamgr's files in a directory of disk_dir
 	UnusedDetached UnusedKind = "detached"  // a disk in disk_dir that was detached from its guest
 	UnusedOrphan   UnusedKind = "orphaned"  // a file in a storage pool that belongs to no copy
 )

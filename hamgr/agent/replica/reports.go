@@ -43,7 +43,7 @@ func (r *replica) startFailureReport() bool {
 	}
 	if failed.Unrecorded { // This failure can follow an unmount or a read error that was already reported.
 		if err := r.node.Disks().RememberFailure(r.hello.Session, failed.Cause); err != nil {
-			r.log.Error("failed to record the replica's failure; delete its directory", "dir", r.diskDir(), "err", err)
+			r.log.Error("failed to record the replica's failure; delete its files", "files", storage.Made(r.diskDir()), "err", err)
 		}
 	}
 	r.reported.Do(func() {
