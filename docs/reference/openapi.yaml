@@ -6738,7 +6738,7 @@ components:
         host:
           type: string
         kind:
-          description: 'Known values: copy, detached, orphaned, set-aside.'
+          description: 'Known values: copy, detached, orphaned, replaced, set-aside.'
           type: string
         original:
           type: string

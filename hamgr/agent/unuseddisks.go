@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
@@ -34,7 +35,8 @@ func (a *Agent) UnusedDisks(ctx context.Context, guest string) (list []apiv1.Unu
 	wanted := func(name string) bool { return guest == "" || name == guest }
 	uuids, ownErr := image.GuestsWithOwn(a.node.Libvirt)
 	guests, copiesErr := a.node.Disks().Guests(s)
-	if err := errors.Join(ownErr, copiesErr); err != nil {
+	replaced, replacedErr := definition.ReplacedImages(definition.KeepDir(a.node.DataDir))
+	if err := errors.Join(ownErr, copiesErr, replacedErr); err != nil {
 		return nil, err
 	}
 
@@ -45,6 +47,11 @@ func (a *Agent) UnusedDisks(ctx context.Context, guest string) (list []apiv1.Unu
 		}
 		if name := presentName(s, record.Guest, uuid); wanted(name) {
 			list = append(list, a.setAsideImages(ctx, diskstore.Guest{Name: name, UUID: uuid}, record, s)...)
+		}
+	}
+	for _, r := range replaced {
+		if r.Guest = presentName(s, r.Guest, r.UUID); wanted(r.Guest) {
+			list = append(list, a.replacedImage(ctx, r)...)
 		}
 	}
 	for _, g := range slices.DeleteFunc(guests, func(g diskstore.Guest) bool { return !wanted(g.Name) }) {
@@ -86,6 +93,25 @@ func (a *Agent) setAsideImages(ctx context.Context, g diskstore.Guest, record im
 		}
 	}
 	return list
+}
+
+// replacedImage lists an image that a rollback has replaced, unless it is gone or a guest uses it again.
+func (a *Agent) replacedImage(ctx context.Context, r definition.ReplacedImage) []apiv1.UnusedDisk {
+	d := apiv1.UnusedDisk{
+		Domain: r.Guest, Kind: apiv1.UnusedReplaced, Paths: []string{r.Path}, Original: r.Original,
+		Deletable: apiv1.DeletableMaybe, Reason: "a rollback has replaced it, so it may have data that no other copy has",
+	}
+	var exists bool
+	if d.Bytes, d.Written, exists = (image.Own{Path: r.Original, Aside: r.Path}).Usage(ctx); !exists {
+		return nil
+	}
+	switch used, err := image.InUse(ctx, a.node.Libvirt, d.Paths, ""); {
+	case used:
+		return nil
+	case err != nil:
+		d.Deletable, d.Reason = apiv1.DeletableUnknown, err.Error()
+	}
+	return []apiv1.UnusedDisk{d}
 }
 
 // judgeSetAside says whether a set-aside image can be deleted, and why.

@@ -10,7 +10,7 @@ type UnusedDisk struct {
 	// Paths has the files or the volume, followed by the files in storage pools that they link to. It has a directory
 	// only if that cannot be read.
 	Paths    []string  `json:"paths,omitempty"`
-	Original string    `json:"original,omitempty"` // the name that a set-aside image had
+	Original string    `json:"original,omitempty"` // the name that a set-aside or replaced image had
 	Bytes    uint64    `json:"bytes"`              // the space that it occupies; 0 if that is unknown
 	Written  time.Time `json:"written,omitzero"`   // the time of the last write
 
@@ -26,6 +26,7 @@ const (
 	UnusedSetAside UnusedKind = "set-aside" // an image of the owner that the guest has left
 	UnusedCopy     UnusedKind = "copy"      // hamgr's files in a directory of disk_dir
 	UnusedDetached UnusedKind = "detached"  // a disk in disk_dir that was detached from its guest
+	UnusedReplaced UnusedKind = "replaced"  // an image of the owner that a rollback has given a dated name
 	UnusedOrphan   UnusedKind = "orphaned"  // a file in a storage pool that belongs to no copy
 )
 

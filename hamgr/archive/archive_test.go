@@ -124,7 +124,7 @@ func restored(t *testing.T, b Backup) ([][]byte, error) {
 		return nil, err
 	}
 	defer c.Close()
-	images, err := c.ExtractFor(t.Context(), "web 1", asuser.Self, t.TempDir(), nil)
+	images, err := c.ExtractFor(t.Context(), "web 1", asuser.Self, t.TempDir(), nil, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,7 @@ func TestRestoreToAShareWithRootSquash(t *testing.T) {
 	squash.Run(t, func(share string) {
 		chain := chainOf(t, newGuest().night(t, t.TempDir(), 1))
 		for _, dir := range []string{share, share + "/new", squash.Directory(t, share+"/private", 0o700)} {
-			images, err := chain.ExtractFor(t.Context(), "web 1", squash.QEMU, dir, nil)
+			images, err := chain.ExtractFor(t.Context(), "web 1", squash.QEMU, dir, nil, nil)
 			check.Must(t, err)
 			if got := asuser.OwnerOf(images["vda"]); got != squash.QEMU || !exists(images["vda"]) {
 				t.Errorf("%s: got the owner %v, want an image of %v", dir, got, squash.QEMU)

@@ -19,9 +19,15 @@ const (
 	maxInFlight    = 32 << 20
 )
 
-// image is a qcow2 file that is being written from front to back.
+// blockWriter stores the blocks of a disk in an image's format.
+type blockWriter interface {
+	Write(block uint64, data []byte) error
+	Close() error
+}
+
+// image is a file that is being written from front to back.
 type image struct {
-	*qcow2.Writer
+	blockWriter
 	file *os.File
 
 	end     int64 // of the data written so far
@@ -35,13 +41,36 @@ func createImage(path string, size uint64, backing string) (*image, error) {
 		return nil, err
 	}
 	i := &image{file: f}
-	if i.Writer, err = qcow2.NewWriter(i, size, backing); err != nil {
+	if i.blockWriter, err = qcow2.NewWriter(i, size, backing); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return i, nil
 }
 
-// WriteAt receives the output of the qcow2 writer.
+// createRawImage creates a sparse file.
+func createRawImage(path string, size uint64) (*image, error) {
+	f, err := safepath.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Truncate(int64(size)); err != nil {
+		return nil, errors.Join(err, f.Close(), removeFile(path))
+	}
+	i := &image{file: f}
+	i.blockWriter = rawWriter{i}
+	return i, nil
+}
+
+type rawWriter struct{ image *image }
+
+func (w rawWriter) Write(block uint64, data []byte) error {
+	_, err := w.image.WriteAt(data, int64(block*blockSize))
+	return err
+}
+
+func (rawWriter) Close() error { return nil }
+
+// WriteAt receives the output of the blockWriter.
 func (i *image) WriteAt(data []byte, at int64) (int, error) {
 	i.end = max(i.end, at+int64(len(data)))
 	if i.end > i.allowed {

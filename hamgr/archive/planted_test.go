@@ -120,7 +120,7 @@ func TestDirectoryBehindAPlantedLinkIsNotPrepared(t *testing.T) {
 	plantLink(t, private, link)
 
 	_, prepared := Prepare(link)
-	_, restored := chainOf(t, b).ExtractFor(t.Context(), "web 1", asuser.Self, link+"/new", nil)
+	_, restored := chainOf(t, b).ExtractFor(t.Context(), "web 1", asuser.Self, link+"/new", nil, nil)
 	for _, err := range []error{prepared, restored} {
 		wantError(t, "create the directory", err, "mkdir "+link)
 	}

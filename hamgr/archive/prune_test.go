@@ -148,7 +148,7 @@ func TestInterruptedPruneBreaksNoChain(t *testing.T) {
 func TestSafetyPruneKeepsARestorableBackup(t *testing.T) {
 	for name, find := range map[string]func(*Chain) error{
 		"restore": func(c *Chain) error {
-			_, err := c.ExtractFor(t.Context(), "web 1", asuser.Self, t.TempDir(), nil)
+			_, err := c.ExtractFor(t.Context(), "web 1", asuser.Self, t.TempDir(), nil, nil)
 			return err
 		},
 		"scrub":  func(c *Chain) error { return c.Scrub(t.Context(), true, nil) },

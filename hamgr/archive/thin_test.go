@@ -116,7 +116,7 @@ func TestUnusedSpaceCostsNothing(t *testing.T) {
 		t.Errorf("the progress ended at %d, want %d", done, g.size)
 	}
 	step("a restore", func() error {
-		_, err := chainOf(t, b).ExtractFor(t.Context(), "web 1", asuser.Self, t.TempDir(), nil)
+		_, err := chainOf(t, b).ExtractFor(t.Context(), "web 1", asuser.Self, t.TempDir(), nil, nil)
 		return err
 	})
 

@@ -39,7 +39,7 @@ func TestBackupLeavesAReserve(t *testing.T) {
 		t.Errorf("got %v, want ENOSPC", err)
 	}
 	wantEntries(t, dir, 2)
-	if _, err := chainOf(t, first).ExtractFor(t.Context(), "web 1", asuser.Self, dir, nil); !errors.Is(err, unix.ENOSPC) {
+	if _, err := chainOf(t, first).ExtractFor(t.Context(), "web 1", asuser.Self, dir, nil, nil); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("restore: got %v, want ENOSPC", err)
 	}
 	wantEntries(t, dir, 2)
@@ -67,7 +67,7 @@ func TestBackupFollowsOnlyLinksThatTheirOwnerCouldUse(t *testing.T) {
 	b := g.night(t, home+"/own", 1)
 	_, err := Write(t.Context(), home+"/planted", g.source(), options(nil))
 	wantError(t, "backup", err, "may have planted")
-	_, err = chainOf(t, b).ExtractFor(t.Context(), "web 1", asuser.Self, home+"/planted", nil)
+	_, err = chainOf(t, b).ExtractFor(t.Context(), "web 1", asuser.Self, home+"/planted", nil, nil)
 	wantError(t, "restore", err, "may have planted")
 	wantEntries(t, private, 0)
 }

@@ -103,8 +103,7 @@ var Table = []Difference{
 	}, {
 		Code: "disks", Modes: allModes, Guests: "with a writable disk", applies: hasWritableDisk,
 		Effect: "on other hosts, the disks are raw files in their pools or in disk_dir, with direct " +
-			"I/O if their pool supports it and their size is a multiple of 4 KiB, and the original images are " +
-			"set aside; after a return, libvirt shows their set-aside names until the next start",
+			"I/O if their pool supports it and their size is a multiple of 4 KiB, and the original images are set aside",
 		Advice: "hamgr disks shows the current files",
 	}, {
 		Code: "discards", Modes: allModes, Guests: "with discard='unmap'",

@@ -27,6 +27,7 @@ import (
 // A restore takes effect when libvirt accepts the new definition. The images and the UEFI variables are new files, so
 // nothing refers to them before that. Only the TPM state has a fixed path. It is copied first and put back if the
 // definition fails. A journal lets the next restore put it back if this process is killed in between.
+// restorereplace.go has the further steps of a rollback, whose images take the names of the previous ones.
 
 // ErrOutcomeUnknown means that libvirt may have accepted the new definition, so the new images must be kept.
 var ErrOutcomeUnknown = errors.New("libvirt did not confirm the new definition")
@@ -36,6 +37,8 @@ type Replaced struct {
 	Definition string `json:"definition,omitempty"` // a copy, which refers to the previous images and UEFI variables
 	TPM        string `json:"tpm,omitempty"`        // a copy
 	TPMPath    string `json:"tpm_path,omitempty"`   // where the copy belongs
+
+	Images map[string]string `json:"images,omitempty"` // the previous images that have got dated names, by target
 }
 
 func (p *RestorePlan) keepPath(suffix string) string {
@@ -72,10 +75,14 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 		return r, fmt.Errorf("undo an interrupted restore: %w", err)
 	}
 
+	if err := p.planReplacements(ctx, images); err != nil {
+		return r, err
+	}
+
 	files := maps.Clone(images)
 	defer func() {
 		if err != nil && !errors.Is(err, ErrOutcomeUnknown) {
-			err = errors.Join(err, p.rollBack(r, files[image.NVRAMTarget]))
+			err = errors.Join(err, p.rollBack(ctx, r, files[image.NVRAMTarget]))
 			r = Replaced{}
 		}
 	}()
@@ -88,6 +95,9 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 	p.variables = files[image.NVRAMTarget]
 
 	text, err := p.Definition(files)
+	if err == nil {
+		text, err = p.withPlaces(text)
+	}
 	if err != nil {
 		return r, err
 	}
@@ -102,11 +112,14 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 	if p.from.Firmware.TPM != nil {
 		r.TPMPath = guestxml.TPMFile(p.tpmDir, d)
 	}
-	if err := p.keep(&r); err != nil {
+	if err := p.keep(ctx, &r); err != nil {
 		return r, fmt.Errorf("save the guest's current state: %w", err)
 	}
 	if err := p.replaceTPM(r); err != nil {
 		return r, fmt.Errorf("write the TPM state: %w", err)
+	}
+	if err := p.replaceImages(ctx, &r); err != nil {
+		return r, err
 	}
 
 	if err := p.define(ctx, text); err != nil {
@@ -117,7 +130,7 @@ func (p *RestorePlan) Install(ctx context.Context, images map[string]string) (r 
 }
 
 // Undo returns the guest to its state before Install, which has returned r. The guest must be off, and must not have
-// run in between. The new images are not deleted.
+// run in between. The new images are not deleted, and have the names again that Install was given.
 func (p *RestorePlan) Undo(ctx context.Context, r Replaced) error {
 	ctx = context.WithoutCancel(ctx)
 	if _, err := replaceable(ctx, p.host, p.from.Name, p.from.UUID, false); err != nil {
@@ -131,7 +144,7 @@ func (p *RestorePlan) Undo(ctx context.Context, r Replaced) error {
 	if err := p.host.Define(ctx, p.current); err != nil {
 		return err
 	}
-	return p.rollBack(r, p.variables)
+	return p.rollBack(ctx, r, p.variables)
 }
 
 // writeVariables stores the UEFI variables in a new file, and returns its path.
@@ -160,7 +173,7 @@ func (p *RestorePlan) fileName() string {
 }
 
 // keep copies the current definition and the TPM state at r.TPMPath into a new directory.
-func (p *RestorePlan) keep(r *Replaced) error {
+func (p *RestorePlan) keep(ctx context.Context, r *Replaced) error {
 	tpm, err := image.ReadStateFile(r.TPMPath)
 	if err != nil || p.current == "" && tpm == nil {
 		return err
@@ -174,7 +187,7 @@ func (p *RestorePlan) keep(r *Replaced) error {
 	}
 	if p.current != "" {
 		r.Definition = filepath.Join(dir, "domain.xml")
-		if err := durable.Replace(r.Definition, []byte(p.current)); err != nil {
+		if err := durable.Replace(r.Definition, []byte(p.previousDefinition(ctx))); err != nil {
 			return err
 		}
 	}
@@ -187,10 +200,13 @@ func (p *RestorePlan) keep(r *Replaced) error {
 	return durable.SyncDir(p.from.KeepDir)
 }
 
-// rollBack undoes a failed Install. The copies are deleted only when the TPM state is back in its place.
-func (p *RestorePlan) rollBack(r Replaced, variables string) error {
-	if err := p.undoTPM(); err != nil {
+// rollBack undoes a failed Install. The copies are deleted only when the TPM state and the images are back.
+func (p *RestorePlan) rollBack(ctx context.Context, r Replaced, variables string) error {
+	if err := errors.Join(p.undoTPM(), p.putImagesBack(ctx)); err != nil {
 		return err
+	}
+	if r.Images != nil {
+		_ = os.Remove(r.imagesRecord())
 	}
 	_ = os.Remove(variables) // Nothing refers to this file or to the copies.
 	for _, path := range []string{r.TPM, r.Definition} {

@@ -45,6 +45,9 @@ type RestorePlan struct {
 	current          string        // the current definition, if there is one
 	nvramDir, tpmDir string
 	variables        string // the file with the UEFI variables that Install has written
+
+	places       map[string]image.Place        // by target; see TakePlaces
+	replacements map[string]*image.Replacement // the places that Install uses
 }
 
 // PlanRestore checks that the guest can be defined on this host from a backup.

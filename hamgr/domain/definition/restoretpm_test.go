@@ -9,7 +9,7 @@ import (
 func TestRestoreAfterAKillKeepsTheOriginalTPM(t *testing.T) {
 	b := newRestoreBed(t)
 	killed, r := b.plan(), Replaced{TPMPath: b.tpm}
-	check.Must(t, killed.keep(&r))
+	check.Must(t, killed.keep(t.Context(), &r))
 	check.Must(t, killed.replaceTPM(r))
 	kept, err := b.install(b.plan())
 	check.Must(t, err)

@@ -1,6 +1,8 @@
 package definition
 
 import (
+	"path/filepath"
+
 	"github.com/beevik/etree"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -8,10 +10,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
-// WithImages returns a guest's definition with other qcow2 files as its disks. files maps targets to paths. An entry
-// for image.NVRAMTarget replaces the path of the UEFI variables. The cache and discard settings of the disks are
-// preserved, except for direct I/O where a file does not allow it. The files come from a backup, so the guest gets a new
-// VM generation ID.
+// WithImages returns a guest's definition with other files as its disks, which are qcow2 unless they end in .raw. files
+// maps targets to paths. An entry for image.NVRAMTarget replaces the path of the UEFI variables. The cache and discard
+// settings of the disks are preserved, except for direct I/O where a file does not allow it. The files come from a
+// backup, so the guest gets a new VM generation ID.
 func WithImages(xml string, files map[string]string) (string, error) {
 	text, err := virt.UserXML(xml)
 	if err != nil {
@@ -30,7 +32,11 @@ func WithImages(xml string, files map[string]string) (string, error) {
 			continue
 		}
 		oldDriver := disk.SelectElement("driver").NotNil().Copy()
-		image.SetSource(disk, image.Image{Path: path, Format: "qcow2"})
+		format := "qcow2"
+		if filepath.Ext(path) == ".raw" {
+			format = "raw"
+		}
+		image.SetSource(disk, image.Image{Path: path, Format: format})
 		driver, preserved := disk.SelectElement("driver"), []string{"discard"}
 		if isDirect(driver) || !isDirect(oldDriver) {
 			preserved = append(preserved, "cache")

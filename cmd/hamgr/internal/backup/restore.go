@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -111,6 +114,7 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup, cfg config
 
 	if j.rollback != nil {
 		guest.MayRun, guest.Autostart = true, nil // The cluster keeps the autostart setting of a protected guest.
+		j.rollback.inPlace = !cmd.Flags().Changed("disks")
 		err = j.rollback.checkGuest(ctx, b)
 	} else if j.copyName == "" {
 		err = j.checkCluster(ctx, &guest, &r)
@@ -119,12 +123,13 @@ func (j *backupJob) restoreFrom(cmd *cobra.Command, b archive.Backup, cfg config
 		return r, err
 	}
 
-	guest.KeepDir = filepath.Join(cfg.DataDir, "before-restore")
+	guest.KeepDir = definition.KeepDir(cfg.DataDir)
 	connectCtx, cancel := context.WithTimeout(ctx, restoreConnectTimeout)
 	defer cancel()
 	if j.host, err = virt.Open(connectCtx, cfg.LibvirtURI); err != nil {
 		return r, err
 	}
+	j.host.Images.Own = cfg.DiskDir
 
 	if j.copyName != "" {
 		if guest, err = j.asCopy(ctx, guest, &r); err != nil {
@@ -214,7 +219,8 @@ func (j *backupJob) install(
 	}
 	defer lock.Close()
 
-	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
+	outputs := j.rollback.outputs()
+	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) && len(outputs) < len(chain.Disks) {
 		j.warn("%s did not exist and is being created", dir)
 	}
 	owner, err := plan.ImageOwner(ctx)
@@ -223,7 +229,7 @@ func (j *backupJob) install(
 	}
 
 	bar := j.progress("restoring %s", chain.Name())
-	r.Images, err = chain.ExtractFor(ctx, r.Domain, owner, dir, bar.Set)
+	r.Images, err = chain.ExtractFor(ctx, r.Domain, owner, dir, outputs, bar.Set)
 	bar.End()
 	if err != nil {
 		return err
@@ -236,12 +242,14 @@ func (j *backupJob) install(
 		r.Warnings = append(r.Warnings, plan.Warnings...)
 	}
 	if errors.Is(err, definition.ErrOutcomeUnknown) {
-		advice := fmt.Sprintf("the new images remain in %s; repeat the restore before you start the guest", dir)
+		advice := fmt.Sprintf("the new images remain as %s; repeat the restore before you start the guest",
+			strings.Join(slices.Sorted(maps.Values(plan.Images(r.Images))), ", "))
 		return apiv1.Failure(apiv1.CodeFailed, advice, "%s may not have been restored: %v", j.guest, err)
 	}
 	if err != nil {
 		defer j.rollback.abort(ctx)
 		return errors.Join(err, archive.RemoveImages(r.Images))
 	}
+	r.extracted, r.Images = r.Images, plan.Images(r.Images)
 	return nil
 }

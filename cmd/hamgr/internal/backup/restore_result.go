@@ -26,6 +26,7 @@ type restoreResult struct {
 	Protection *apiv1.ProtectRequest `json:"protection,omitempty"` // the options that hamgr protect will use
 
 	autostartLeftOff bool
+	extracted        map[string]string // Images, before a rollback has given them the names of the previous ones
 }
 
 func (r restoreResult) describe(w io.Writer) {
@@ -34,6 +35,12 @@ func (r restoreResult) describe(w io.Writer) {
 		fmt.Fprintf(w, "  %s  %s\n", target, r.Images[target])
 	}
 	describeMissing(w, r.Missing)
+	if len(r.Previous.Images) > 0 {
+		fmt.Fprintln(w, "Its previous images stay until you delete them:")
+	}
+	for _, target := range slices.Sorted(maps.Keys(r.Previous.Images)) {
+		fmt.Fprintf(w, "  %s  %s\n", target, r.Previous.Images[target])
+	}
 	if r.Previous.Definition != "" || r.Previous.TPM != "" {
 		fmt.Fprintln(w, "To return to its previous state, run these commands while it is shut down:")
 	}

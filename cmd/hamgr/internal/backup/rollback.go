@@ -5,29 +5,36 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/hamgr/hamgr/cmd/internal/command/guest"
 	"github.com/hamgr/hamgr/cmd/internal/command/move"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // rollback has the steps that turn a restore into the rollback of a protected guest. The guest keeps its protection
-// policy throughout, and no step changes or deletes an image. A rollback therefore has no state of its own, and can be
-// repeated after an interruption.
+// policy throughout, and no step overwrites or deletes the data of its disks. A rollback therefore has no state of its own,
+// and can be repeated after an interruption.
 type rollback struct {
 	*backupJob
 	force   bool
 	timeout time.Duration
+	inPlace bool // the restored images take the places of the guest's own
 
-	moveTo   string // this host, if the guest runs on another one
+	order    core.Order
+	places   map[string]image.Place // of the guest's own images on this host, by target
+	moveTo   string                 // this host, if the guest runs on another one
 	from     definition.FromBackup
 	plan     *definition.RestorePlan // the plan that is installed
 	stopping bool                    // the guest was running, and was asked to shut down
@@ -68,6 +75,17 @@ func (r *rollback) prepare(
 		if err := r.steps().MoveGuest(ctx, r.guest, r.moveTo, r.timeout); err != nil {
 			return nil, err
 		}
+	}
+	left := slices.ContainsFunc(slices.Collect(maps.Values(r.places)), func(p image.Place) bool { return p.Left })
+	if left {
+		// The previous disks then need no overlay, which could not follow an image to its dated name.
+		if err := guest.MergeOverlays(ctx, r.App, r.guest); ctx.Err() != nil {
+			return nil, ctx.Err()
+		} else if err != nil {
+			r.warn("the overlays of %s were not merged: %s", r.guest, printable(err.Error()))
+		}
+	}
+	if r.moveTo != "" || left {
 		if r.plan, err = definition.PlanRestore(ctx, r.host, r.from); err != nil {
 			return nil, err
 		}
@@ -78,7 +96,20 @@ func (r *rollback) prepare(
 		}
 	}
 
+	r.plan.TakePlaces(r.places)
 	return r.plan, r.stop(ctx, images)
+}
+
+// outputs says which images are restored beside the guest's own. r may be nil.
+func (r *rollback) outputs() map[string]archive.Output {
+	if r == nil {
+		return nil
+	}
+	outputs := map[string]archive.Output{}
+	for target, p := range r.places {
+		outputs[target] = archive.Output{Dir: filepath.Dir(p.Name), Raw: p.Format == "raw"}
+	}
+	return outputs
 }
 
 // stop shuts the guest down, unless it has left this host while the disks were copied. It then dates the restored
@@ -148,7 +179,7 @@ func (r *rollback) undo(ctx context.Context, result restoreResult, why error) er
 			"run hamgr disks "+shell.Arg(r.guest)+" --keep-older before you start it",
 			"%s did not start from the backup (%v), and has its previous definition again: %v", r.guest, why, err)
 	}
-	if err := archive.RemoveImages(result.Images); err != nil {
+	if err := archive.RemoveImages(result.extracted); err != nil {
 		r.warn("the restored images were not deleted: %v", err)
 	}
 	r.abort(ctx)

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,27 @@ func (r *rollback) checkGuest(ctx context.Context, b archive.Backup) error {
 	case p.Primary != here:
 		r.moveTo = here
 	}
+	if r.order = p.Order; r.inPlace { // findPlaces checks the directories.
+		return nil
+	}
 	return checkEncrypted(ctx, p.Order, r.disks)
+}
+
+// findPlaces decides which restored images take the places of the guest's own. The others go to r.disks.
+func (r *rollback) findPlaces(ctx context.Context, plan *definition.RestorePlan) (err error) {
+	if !r.inPlace {
+		return nil
+	}
+	if r.places, err = plan.Places(ctx, r.moveTo == ""); err != nil {
+		return err
+	}
+	outputs := r.outputs()
+	for _, target := range r.from.Targets {
+		if err := checkEncrypted(ctx, r.order, cmp.Or(outputs[target].Dir, r.disks)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkEncrypted refuses to restore a guest's encrypted disks to an unencrypted directory without consent.
@@ -78,6 +99,9 @@ func (r *rollback) preview(ctx context.Context, from definition.FromBackup) (pla
 	} else if xml, err = r.steps().GuestDefinition(ctx, r.guest); err == nil {
 		plan, err = definition.PreviewRestore(ctx, r.host, from, xml)
 	}
+	if err == nil {
+		err = r.findPlaces(ctx, plan)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -106,6 +130,12 @@ func (r *rollback) question(b archive.Backup, plan *definition.RestorePlan) stri
 		fmt.Fprintf(r.ErrOut, "The rollback also changes the definition of %s:\n", r.guest)
 		for _, line := range differences {
 			fmt.Fprintln(r.ErrOut, " ", printable(line))
+		}
+	}
+	for _, target := range r.from.Targets {
+		if _, found := r.places[target]; r.inPlace && !found {
+			fmt.Fprintf(r.ErrOut, "This host has no image file of %s that disk %s could replace, so it gets a new one in %s.\n",
+				r.guest, printable(target), r.disks)
 		}
 	}
 	move := ""

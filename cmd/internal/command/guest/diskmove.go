@@ -2,6 +2,7 @@ package guest
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
@@ -14,6 +15,16 @@ import (
 func (a *app) planMove(ctx context.Context, guest string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {
 	q.Plan = true
 	return a.Client().MoveDisks(ctx, guest, q)
+}
+
+// MergeOverlays merges the overlays on top of a guest's own images, if it has any, as hamgr disks --merge does.
+func MergeOverlays(ctx context.Context, a *command.App, guest string) error {
+	g, err := a.Client().Disks(ctx, guest, nil)
+	if err != nil || !slices.ContainsFunc(g.Disks, apiv1.DiskFile.IsOverOwnImage) {
+		return err
+	}
+	_, err = (&app{a}).moveDisksSolo(ctx, guest, apiv1.DiskMoveRequest{Merge: true})
+	return err
 }
 
 // moveDisksSolo is moveDisks, but suspends the replication of a protected guest meanwhile.

@@ -73,7 +73,7 @@ exist nowhere else. With --disk, it also moves your own image, and keeps the ori
 			}
 			return a.Print(g, func(w io.Writer) {
 				showDisks(w, g)
-				a.showLeftBehind(cmd.Context(), w, g.Domain, apiv1.UnusedSetAside, apiv1.UnusedCopy)
+				a.showLeftBehind(cmd.Context(), w, g.Domain, apiv1.UnusedSetAside, apiv1.UnusedCopy, apiv1.UnusedReplaced)
 			})
 		},
 	}
