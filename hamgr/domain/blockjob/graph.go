@@ -21,6 +21,9 @@ type node struct {
 		NoFlush bool `json:"no-flush"`
 	} `json:"cache"`
 	Bitmaps []bitmap `json:"dirty-bitmaps"`
+	Image   struct {
+		Size uint64 `json:"virtual-size"`
+	} `json:"image"`
 
 	child   *node // stores this node's data, or is what this node filters; nil for a protocol node
 	covered bool  // it has zeroes below it; chainOf sets this

@@ -41,8 +41,12 @@ const (
 var ErrMissedWrites = errors.New("the guest wrote to the disk while QEMU was scanning it, " +
 	"and some QEMU versions lose such writes; try again while the guest is idle or suspended")
 
-// ErrStartAgain means that a merge into a blank image must be cancelled. The next attempt does not have that problem.
-var ErrStartAgain = errors.New("the merge has to start again, because the shared image was empty")
+// ErrStartAgain means that a merge must be cancelled, because its destination was too small or blank. Each attempt
+// removes one of these problems, so MaxStarts are enough.
+var ErrStartAgain = errors.New("the merge has to start again, because the image was too small or empty")
+
+// MaxStarts is explained at ErrStartAgain.
+const MaxStarts = 3
 
 var errJobEnded = errors.New("the block job failed or was cancelled; check that the destination has free space")
 

@@ -144,6 +144,17 @@ func TestMergeIntoABlankImageStartsAgain(t *testing.T) {
 	}
 }
 
+func TestMergeIntoASmallerImageStartsAgainAfterAWrite(t *testing.T) {
+	for writes, want := range map[bool]error{true: ErrStartAgain, false: nil} {
+		q, _, _, _ := newMerge(t)
+		q.writes, q.chain[0].Image.Size, q.chain[1].Image.Size = writes, 2<<20, 1<<20
+		start := func() error { q.chain[1].Image.Size = 2 << 20; return q.start() }
+		if err := q.job(Merge).Start(t.Context(), start); !errors.Is(err, want) || q.status != "running" {
+			t.Errorf("writes = %t: got %v and a job that is %s, want %v", writes, err, q.status, want)
+		}
+	}
+}
+
 func TestFailedRepairResumesTheJobWithoutASeal(t *testing.T) {
 	for _, c := range [][2]string{ // the failing methods of the overlay and of the backing image
 		{"open"}, {"Dirty"}, {"NextData"}, {"Read"}, {1: "open"}, {1: "Dirty"}, {1: "Write"}, {1: "Zero"},

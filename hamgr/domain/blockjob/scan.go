@@ -73,6 +73,9 @@ func (j Job) scanWatched(ctx context.Context, chain chain, start func() error) e
 		return nil
 	case j.Kind != Merge:
 		return ErrMissedWrites
+	case watched[1].Image.Size < watched[0].Image.Size:
+		// The job has enlarged the backing image by now. It keeps the permission for that, which excludes an export.
+		return ErrStartAgain
 	}
 
 	// By default, a bitmap has the granularity in which a job writes to that node. Without the bitmap, the repair

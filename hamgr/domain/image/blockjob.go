@@ -160,11 +160,13 @@ func (job blockJob) begin(ctx context.Context, scan jobScan, withDisks func(func
 		}
 	}
 
-	if err := scan.Start(ctx, start); !errors.Is(err, blockjob.ErrStartAgain) {
-		return err
-	}
-	if err := cancel(); err != nil {
-		return err
+	for range blockjob.MaxStarts - 1 {
+		if err := scan.Start(ctx, start); !errors.Is(err, blockjob.ErrStartAgain) {
+			return err
+		}
+		if err := cancel(); err != nil {
+			return err
+		}
 	}
 	return scan.Start(ctx, start)
 }
