@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/beevik/etree"
 	"golang.org/x/sys/unix"
@@ -61,6 +62,11 @@ func cleanSnapshot(snapshot *etree.Element) (changed bool) {
 func editSnapshots(ctx context.Context, h *virt.Host, name string, edit func(*etree.Element) (changed bool)) error {
 	return h.WithDomain(ctx, name, "update the snapshots of", func(d *libvirt.Domain) error {
 		snapshots, err := d.ListAllSnapshots(0)
+		if has, _ := d.HasCurrentSnapshot(0); has && len(snapshots) > 1 { // A new snapshot must not wait for the others.
+			if current, err := d.SnapshotCurrent(0); err == nil {
+				snapshots = slices.Insert(snapshots, 0, *current)
+			}
+		}
 		for i := range snapshots {
 			if failure := editSnapshot(d, &snapshots[i], edit); !virt.HasCode(failure, libvirt.ERR_NO_DOMAIN_SNAPSHOT) {
 				err = errors.Join(err, failure)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
@@ -22,6 +23,9 @@ import (
 
 // cleanRetry is the time until a failed correction is repeated, and between two searches if no directory can be watched.
 const cleanRetry = 2 * time.Second
+
+// maxCleanings limits how many definitions are examined at once, so that a search leaves libvirt's workers to failovers.
+const maxCleanings = 4
 
 // cleaning is the correction of one domain's definition, or of its snapshots.
 type cleaning struct {
@@ -39,14 +43,18 @@ type cleaner struct {
 	host     *virt.Host
 	work     sync.WaitGroup
 	results  chan cleaned
-	running  map[cleaning]bool // true if it has been requested again since it began
+	slots    *semaphore.Weighted // see maxCleanings
+	running  map[cleaning]bool   // true if it has been requested again since it began
 	failed   map[cleaning]bool
 	warnings logs.Throttle
 }
 
 // CleanStored keeps hamgr's additions out of the definitions and snapshots of all domains on a host, until ctx ends.
 func CleanStored(ctx context.Context, h *virt.Host) {
-	c := &cleaner{host: h, results: make(chan cleaned), running: map[cleaning]bool{}, failed: map[cleaning]bool{}}
+	c := &cleaner{
+		host: h, results: make(chan cleaned), slots: semaphore.NewWeighted(maxCleanings),
+		running: map[cleaning]bool{}, failed: map[cleaning]bool{},
+	}
 	defer c.work.Wait()
 	events := h.Events(ctx, virt.EventDefined, virt.EventReconnected)
 	written := make(chan string)
@@ -109,15 +117,22 @@ func (c *cleaner) start(ctx context.Context, job cleaning) {
 		return
 	}
 	c.work.Go(func() {
-		clean := cleanDefinition
-		if job.snapshots {
-			clean = cleanSnapshots
-		}
 		select {
-		case c.results <- cleaned{job, clean(ctx, c.host, job.domain)}:
+		case c.results <- cleaned{job, c.clean(ctx, job)}:
 		case <-ctx.Done():
 		}
 	})
+}
+
+func (c *cleaner) clean(ctx context.Context, job cleaning) error {
+	if job.snapshots {
+		return cleanSnapshots(ctx, c.host, job.domain)
+	}
+	if err := c.slots.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer c.slots.Release(1)
+	return cleanDefinition(ctx, c.host, job.domain)
 }
 
 func (c *cleaner) finish(ctx context.Context, r cleaned) {

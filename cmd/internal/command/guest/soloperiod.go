@@ -37,7 +37,7 @@ func (a *app) endSolo(ctx context.Context, domain string, o waitOptions) (core.P
 	if err != nil || !o.wait {
 		return p, err
 	}
-	// A revert to a snapshot replaces the guest's QEMU, and the cluster calls the guest off until it has noticed the new one.
+	// A revert to a snapshot replaces the QEMU, and the cluster calls the guest off until it notices the new one.
 	for range maxRestarts {
 		if p.Phase == core.Off && !a.awaitRestart(ctx, p) {
 			break
