@@ -117,18 +117,6 @@ func (a *Agent) adoptOwnImages(ctx context.Context) error {
 	return done.Store(true)
 }
 
-// presentName returns the name of a guest that had the given name when it last ran on this host.
-func presentName(s core.State, name, uuid string) string {
-	if s.Protections[name].UUID != uuid {
-		for other, p := range s.Protections {
-			if p.UUID == uuid {
-				return other
-			}
-		}
-	}
-	return name
-}
-
 // tendOwnImages checks the own images of one guest.
 func (a *Agent) tendOwnImages(ctx context.Context, uuid string, g *ownGuest) error {
 	g.checked = time.Now()
@@ -136,7 +124,7 @@ func (a *Agent) tendOwnImages(ctx context.Context, uuid string, g *ownGuest) err
 	if err != nil {
 		return err
 	}
-	name := presentName(a.node.Cluster.State(), record.Guest, uuid)
+	name := a.node.Cluster.State().PresentName(record.Guest, uuid)
 	g.name, g.host = name, a.node.SettledOn(name, uuid)
 	if g.host != a.node.Name && g.host != "" && (a.hasJob(name) || a.local.HasLeftover(name)) {
 		g.host = "" // Its previous QEMU has yet to be stopped, so the next round tries again.

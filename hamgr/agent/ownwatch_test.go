@@ -205,17 +205,6 @@ func TestImageIsAdoptedOnlyIfItsOwnerHasDefinedTheGuestHere(t *testing.T) {
 	}
 }
 
-func TestGuestIsFoundUnderItsPresentName(t *testing.T) {
-	s := core.State{Protections: map[string]core.Protection{
-		"web1": {Order: core.Order{UUID: "a"}}, "web2": {Order: core.Order{UUID: "b"}},
-	}}
-	for uuid, want := range map[string]string{"a": "web1", "b": "web2", "unprotected": "web1"} {
-		if got := presentName(s, "web1", uuid); got != want {
-			t.Errorf("%s: got %s, want %s", uuid, got, want)
-		}
-	}
-}
-
 func TestRecordOfAnImageInPlaceEndsWhenItsOwnerHasItBack(t *testing.T) {
 	here := func(l *leftImage) { l.unprotect(func(e *core.Ended) { e.Primary = "h1" }) }
 	for name, c := range map[string]struct {

@@ -45,12 +45,12 @@ func (a *Agent) UnusedDisks(ctx context.Context, guest string) (list []apiv1.Unu
 		if err != nil {
 			return nil, err
 		}
-		if name := presentName(s, record.Guest, uuid); wanted(name) {
+		if name := s.PresentName(record.Guest, uuid); wanted(name) {
 			list = append(list, a.setAsideImages(ctx, diskstore.Guest{Name: name, UUID: uuid}, record, s)...)
 		}
 	}
 	for _, r := range replaced {
-		if r.Guest = presentName(s, r.Guest, r.UUID); wanted(r.Guest) {
+		if r.Guest = s.PresentName(r.Guest, r.UUID); wanted(r.Guest) {
 			list = append(list, a.replacedImage(ctx, r)...)
 		}
 	}

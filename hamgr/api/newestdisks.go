@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"maps"
 	"net/http"
+	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -56,4 +58,21 @@ func (s *Server) acceptOlderDisks(r *http.Request, p core.Protection, loseNewer 
 	}
 	_, err = s.host(p.Primary).Disks(r.Context(), p.Domain, &apiv1.DisksRequest{KeepOlder: true})
 	return err
+}
+
+// continueHistory gives a new protection the timeline of the guest's previous one, if the guest has kept its disks. A
+// guest that has been renamed also gets the origins, which core.Apply finds only under the same name.
+func continueHistory(st core.State, p *core.Protection, disks apiv1.GuestDisks) {
+	same := disks.Whole()
+	if name, last := st.LastEnded(p.UUID); name != "" && name != p.Domain {
+		// Its host has recorded its disks under the former name, so only hamgr's copies are certain to be the newest.
+		onCopies := !slices.ContainsFunc(disks.Disks, func(d apiv1.DiskFile) bool { return !d.Own })
+		same = same && onCopies && last.Primary == p.Primary && !last.Lost && last.OlderDisks == ""
+
+		origins := map[string]core.Origin{}
+		maps.Copy(origins, last.Origins)
+		maps.Copy(origins, p.Origins)
+		p.Origins = origins
+	}
+	p.DisksSince = st.DisksSince(p.UUID, same)
 }

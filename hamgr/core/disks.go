@@ -1,16 +1,43 @@
 package core
 
+import "cmp"
+
 // A guest is rolled back when its definition names other disks than the ones that it last ran from, for example because
 // a configuration management tool has redefined it. Its hosts detect this and report DisksOlder. From then on, no copy
 // that has writes which the guest lacks may be deleted (protocol.MayDelete).
 
 // DisksSince returns the initial Protection.DisksSince for a guest that is about to be protected. same means that the
 // guest runs from the disks that it had at the end of its previous protection.
-func (s State) DisksSince(domain, uuid string, same bool) uint64 {
-	if e := s.Ended[domain]; same && e.UUID == uuid {
+func (s State) DisksSince(uuid string, same bool) uint64 {
+	if _, e := s.LastEnded(uuid); same && e.UUID != "" {
 		return e.DisksSince
 	}
 	return s.GenerationFloor + 1
+}
+
+// LastEnded returns the latest protection of a guest that has ended, and the name that the guest had then. Both are
+// zero if the cluster remembers none.
+func (s State) LastEnded(uuid string) (name string, last Ended) {
+	for other, e := range s.Ended {
+		if e.UUID == uuid && e.Generation >= last.Generation {
+			name, last = other, e
+		}
+	}
+	return name, last
+}
+
+// PresentName returns the name under which the cluster knows a guest that once had the given name.
+func (s State) PresentName(name, uuid string) string {
+	if s.Protections[name].UUID == uuid {
+		return name
+	}
+	for other, p := range s.Protections {
+		if p.UUID == uuid {
+			return other
+		}
+	}
+	last, _ := s.LastEnded(uuid)
+	return cmp.Or(last, name)
 }
 
 // noteDisks applies DisksOlder and DisksNewest. It records that a guest has been rolled back, or will be at its next

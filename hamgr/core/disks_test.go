@@ -24,3 +24,15 @@ func TestRollbackOfAProtectedGuestIsRecorded(t *testing.T) {
 		}
 	}
 }
+
+func TestGuestIsFoundUnderItsPresentName(t *testing.T) {
+	s := State{
+		Protections: map[string]Protection{"web1": {Order: Order{UUID: "a"}}, "web2": {Order: Order{UUID: "b"}}},
+		Ended:       map[string]Ended{"web1": {UUID: "c", Generation: 2}, "web3": {UUID: "c", Generation: 5}, "web4": {UUID: "b"}},
+	}
+	for uuid, want := range map[string]string{"a": "web1", "b": "web2", "c": "web3", "unknown": "web1"} {
+		if got := s.PresentName("web1", uuid); got != want {
+			t.Errorf("%s: got %s, want %s", uuid, got, want)
+		}
+	}
+}

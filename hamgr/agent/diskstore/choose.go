@@ -16,7 +16,8 @@ func (s Store) Restored(p core.Protection, state core.State) (string, error) {
 	if err != nil || len(copies) == 0 {
 		return "", err
 	}
-	c, ended := copies[len(copies)-1], state.Ended[p.Domain]
+	c := copies[len(copies)-1]
+	_, ended := state.LastEnded(p.UUID)
 	switch {
 	case ended.UUID == p.UUID && c.DirGeneration <= ended.Generation || c.DirGeneration < p.DisksSince:
 		return "", nil

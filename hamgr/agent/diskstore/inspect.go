@@ -99,7 +99,7 @@ func (s Store) applyClusterView(c *Copy, state core.State) {
 // leftByEarlierProtection reports whether a copy predates the guest's present protection. Its user may have moved the
 // guest to other disks in between.
 func leftByEarlierProtection(c protocol.Copy, state core.State) bool {
-	e := state.Ended[c.Domain]
+	_, e := state.LastEnded(c.UUID)
 	return state.Protections[c.Domain].UUID == c.UUID && e.UUID == c.UUID && c.DirGeneration <= e.Generation
 }
 

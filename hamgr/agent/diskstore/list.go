@@ -1,6 +1,7 @@
 package diskstore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -22,8 +23,10 @@ type Copy struct {
 }
 
 // Bootable reports whether the copy has everything that is needed to boot the guest without a definition in libvirt.
+// One from before a rename lacks a definition with the guest's name.
 func (c Copy) Bootable() bool {
-	return protocol.Usable(c.State) && c.Info.Hello != nil && !c.Info.Until.IsZero()
+	hello := c.Info.Hello
+	return protocol.Usable(c.State) && hello != nil && cmp.Or(hello.Domain, c.Domain) == c.Domain && !c.Info.Until.IsZero()
 }
 
 // Copies lists this host's copies of a guest from old to new. A copy that cannot be read is listed with the state

@@ -197,3 +197,31 @@ func TestBlocksAreFreedOutsideTheLock(t *testing.T) {
 		t.Errorf("got error %v and an open image %v, want %v and no directory", err, lock.open, want)
 	}
 }
+
+func TestRenamedGuestKeepsItsDirectory(t *testing.T) {
+	s, renamed := Store{Host: "h1", Dir: t.TempDir(), Names: new(DirNames)}, Guest{Name: "shop", UUID: guest.UUID}
+	dir := s.put(t, 3, files{"replica": mark, "hello": hello, "flushed": flushed, "made-by-hamgr": list})
+	state := core.State{
+		Nodes:       map[string]core.Node{"h1": {}},
+		Protections: map[string]core.Protection{"shop": {Order: core.Order{Domain: "shop", UUID: guest.UUID}}},
+	}
+	want := func(when, wantDir string, wantGuests ...Guest) {
+		t.Helper()
+		guests, err := s.Guests(state)
+		if got := s.CopyDir(renamed, 3); err != nil || got != wantDir || !slices.Equal(guests, wantGuests) {
+			t.Errorf("%s: got %s, %v and %v, want %s and %v", when, got, guests, err, wantDir, wantGuests)
+		}
+	}
+	want("after the rename", dir, renamed)
+	if copies, err := s.Copies(renamed, state); err != nil || len(copies) != 1 || copies[0].Bootable() {
+		t.Errorf("got %+v and %v, want one copy, whose definition cannot be booted", copies, err)
+	}
+
+	check.Must(t, os.RemoveAll(filepath.Dir(dir)))
+	want("while a session may use it", dir)
+	state.Protections = nil
+	want("after the protection", filepath.Join(s.Dir, "shop.u", "3"))
+
+	check.Must(t, errors.Join(os.MkdirAll(dir, 0o700), os.Mkdir(s.Dir+"/shop.u", 0o700)))
+	want("with a directory for each name", filepath.Join(s.Dir, "shop.u", "3"), guest, renamed)
+}

@@ -41,19 +41,14 @@ func DefinitionOf(node, uuid string, made bool, s core.State) (do Definition, ow
 			return LeaveIt, p.Primary
 		}
 	}
-	var last core.Ended
-	for _, e := range s.Ended {
-		if e.UUID == uuid && e.Generation >= last.Generation {
-			last = e
-		}
-	}
-	switch {
+	switch _, last := s.LastEnded(uuid); {
 	case last.UUID == "":
 		return LeaveIt, ""
 	case last.Primary == node:
 		return ItsUsers, node
 	case last.Lost || slices.Contains(last.Copies, node) || slices.Contains(last.Diverged, node):
 		return LeaveIt, last.Primary
+	default:
+		return AskOwner, last.Primary
 	}
-	return AskOwner, last.Primary
 }

@@ -101,7 +101,7 @@ func TestTheNewestDisksAreNeverRemoved(t *testing.T) {
 					return
 				}
 				p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Disks: true}, Owner: core.Owner{Primary: g.runs.host}}
-				p.DisksSince = g.state.DisksSince("g1", "u", g.runs == g.newest)
+				p.DisksSince = g.state.DisksSince("u", g.runs == g.newest)
 				g.newest = g.runs
 				g.do(core.Command{Kind: core.Protect, Protection: &p, Generation: 1})
 			},

@@ -195,7 +195,7 @@ func (c *site) protectAgain(history string) {
 			c.register(n, history != "replaced before an upgrade")
 		}
 	}
-	p.DisksSince = c.State().DisksSince("g1", "u", true)
+	p.DisksSince = c.State().DisksSince("u", true)
 	must(c.t, c.Propose(c.t.Context(), core.Command{Kind: core.Protect, Domain: "g1", Protection: &p}))
 	if history == "h2 joins much later" || history == "h2 joins without disk_dir" {
 		c.reachGeneration(15)
