@@ -983,6 +983,33 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/taken-names:
+    get:
+      description: 'The keys are the targets of the disks. Required role: root.'
+      operationId: get-v1-agent-domains-name-taken-names
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                additionalProperties:
+                  type: string
+                type:
+                  - object
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Lists the files that have been created under the names of a guest's set-aside images on this host, and that no guest uses
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/functions/{name}:
     post:
       description: 'Required role: root.'
@@ -1111,6 +1138,40 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Get the secret key that hides guest definitions from witnesses
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/image-in-use:
+    get:
+      description: 'The definition of the guest with the given UUID counts only while that guest runs. Required role: root.'
+      operationId: get-v1-agent-image-in-use
+      parameters:
+        - description: See the description of the operation.
+          in: query
+          name: uuid
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: path
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: inode
+          schema:
+            minimum: 0
+            type: integer
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: boolean
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Reports whether a guest on this host uses an image on a share, also as a backing file
       tags:
         - internal
       x-required-role: root
@@ -4267,6 +4328,8 @@ components:
           type: string
         cold_start:
           type: boolean
+        continued:
+          $ref: '#/components/schemas/core.Continuation'
         copies:
           items:
             type: string
@@ -4319,6 +4382,12 @@ components:
           type: string
         huge_pages:
           $ref: '#/components/schemas/core.HugePages'
+        image_hosts:
+          items:
+            $ref: '#/components/schemas/core.ImageHost'
+          type:
+            - array
+            - "null"
         input:
           type: boolean
         keeper:
@@ -5436,6 +5505,8 @@ components:
           type: string
         cold_start:
           type: boolean
+        continued:
+          $ref: '#/components/schemas/core.Continuation'
         copies:
           items:
             type: string
@@ -5494,6 +5565,12 @@ components:
           type: string
         huge_pages:
           $ref: '#/components/schemas/core.HugePages'
+        image_hosts:
+          items:
+            $ref: '#/components/schemas/core.ImageHost'
+          type:
+            - array
+            - "null"
         input:
           type: boolean
         keeper:
@@ -5690,6 +5767,8 @@ components:
           type: string
         cold_start:
           type: boolean
+        continued:
+          $ref: '#/components/schemas/core.Continuation'
         copies:
           items:
             type: string
@@ -5742,6 +5821,12 @@ components:
           type: string
         huge_pages:
           $ref: '#/components/schemas/core.HugePages'
+        image_hosts:
+          items:
+            $ref: '#/components/schemas/core.ImageHost'
+          type:
+            - array
+            - "null"
         input:
           type: boolean
         keeper:
@@ -6916,6 +7001,8 @@ components:
           type: string
         closes:
           type: integer
+        complete:
+          type: boolean
         consent:
           anyOf:
             - $ref: '#/components/schemas/core.Consent'
@@ -6935,6 +7022,10 @@ components:
           type: string
         host_down:
           type: boolean
+        image_host:
+          anyOf:
+            - $ref: '#/components/schemas/core.ImageHost'
+            - type: "null"
         inventory:
           anyOf:
             - additionalProperties:
@@ -6958,7 +7049,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, images-recorded, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -7050,6 +7141,13 @@ components:
             - object
             - "null"
       type: object
+    core.Continuation:
+      properties:
+        disks_since:
+          type: integer
+        host:
+          type: string
+      type: object
     core.Death:
       properties:
         backup:
@@ -7078,7 +7176,7 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, images-recorded, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
@@ -7244,6 +7342,17 @@ components:
           type: integer
         2m:
           type: integer
+      type: object
+    core.ImageHost:
+      properties:
+        name:
+          type: string
+        shared:
+          items:
+            $ref: '#/components/schemas/core.SharedImage'
+          type:
+            - array
+            - "null"
       type: object
     core.Limit:
       properties:
@@ -7658,6 +7767,8 @@ components:
           type: string
         cold_start:
           type: boolean
+        continued:
+          $ref: '#/components/schemas/core.Continuation'
         copies:
           items:
             type: string
@@ -7710,6 +7821,12 @@ components:
           type: string
         huge_pages:
           $ref: '#/components/schemas/core.HugePages'
+        image_hosts:
+          items:
+            $ref: '#/components/schemas/core.ImageHost'
+          type:
+            - array
+            - "null"
         input:
           type: boolean
         keeper:
@@ -8029,6 +8146,19 @@ components:
           type: string
         ready:
           type: boolean
+      type: object
+    core.SharedImage:
+      properties:
+        born_ns:
+          type: integer
+        handle:
+          type: string
+        inode:
+          type: integer
+        path:
+          type: string
+        target:
+          type: string
       type: object
     core.Shortage:
       properties:

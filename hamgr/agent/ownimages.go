@@ -13,7 +13,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -33,6 +32,8 @@ const (
 	ownInterval = 10 * time.Second
 	// examineRetry is the pause after an image could not be repaired or read.
 	examineRetry = time.Minute
+	// sharedInterval is the time between two checks of the shared images that this host's guests have left on others.
+	sharedInterval = 3 * time.Second
 	// ownHostTimeout limits the request for the definition of a guest.
 	ownHostTimeout = 5 * time.Second
 )
@@ -85,6 +86,7 @@ func (a *Agent) checkOwnImages(ctx context.Context, w *ownWatch) {
 		gone := !slices.Contains(uuids, uuid)
 		if gone {
 			a.reportOwn(uuid, g, "")
+			warn(g.name, a.node.ReportOwn(ctx, g.name, uuid))
 		}
 		return gone
 	})
@@ -97,6 +99,30 @@ func (a *Agent) checkOwnImages(ctx context.Context, w *ownWatch) {
 			warn(g.name, err)
 		}
 	}
+}
+
+// watchSharedImages sets aside the shared images of this host's guests while the hosts that should do so are down.
+func (a *Agent) watchSharedImages(ctx context.Context) {
+	var warnings logs.Throttle
+	for wait.Sleep(ctx, sharedInterval) == nil {
+		for name, p := range a.node.View(a.node.Cluster.State()).Own.Protections {
+			if err := a.node.SetAsideForOthers(ctx, p); err != nil && ctx.Err() == nil && warnings.Allow(name) {
+				a.node.Log.Warn("an outdated image on a share keeps its name; retrying", "domain", name, "err", err)
+			}
+		}
+	}
+}
+
+// ImageInUse reports whether a guest on this host uses a shared image that another host is about to set aside.
+func (a *Agent) ImageInUse(ctx context.Context, uuid string, paths []string, inode uint64) (bool, error) {
+	if err := a.up(ctx); err != nil {
+		return false, err
+	}
+	used, err := image.SharedInUse(ctx, a.node.Libvirt, paths, inode, uuid)
+	if used {
+		return true, nil
+	}
+	return false, err
 }
 
 // adoptOwnImages records the images of the guests that were protected before the upgrade to level 14. It does that only
@@ -136,13 +162,14 @@ func (a *Agent) tendOwnImages(ctx context.Context, uuid string, g *ownGuest) err
 		e := a.node.Cluster.State().Ended[name]
 		return !isProtected() && (e.UUID != uuid || e.Primary == a.node.Name && !a.hasCopies(name, uuid))
 	}
-	failure := errors.Join(a.setAside(ctx, name, uuid), a.reclaimLost(ctx, name, uuid, record))
+	failure := errors.Join(a.node.CatchUpOwn(ctx, name, uuid), a.setAside(ctx, name, uuid), a.reclaimLost(ctx, name, uuid, record))
 	taken, err := image.TidyOwn(ctx, a.node.Libvirt, uuid, isProtected, isFree)
-	if err == nil {
-		a.reportOwn(uuid, g, cmp.Or(damageProblem(ctx, name, record), a.takenProblem(ctx, name, taken)))
+	onCopy, unknown := a.copyProblem(ctx, name, uuid)
+	if err == nil && unknown == nil {
+		a.reportOwn(uuid, g, cmp.Or(damageProblem(ctx, name, record), a.takenProblem(ctx, name, taken), onCopy))
 	}
 	a.examineOwn(ctx, uuid, g)
-	return errors.Join(failure, err)
+	return errors.Join(failure, err, unknown, a.node.ReportOwn(ctx, name, uuid))
 }
 
 // examineOwn repairs and checks a guest's set-aside images in the background.
@@ -245,18 +272,6 @@ func (a *Agent) retireOwn(ctx context.Context, name string, moved apiv1.MovedDis
 	if err != nil {
 		a.node.Log.Warn("the guest's outdated image stays", "domain", name, "err", err)
 	}
-}
-
-// takenProblem describes a file that has taken the name of a set-aside image, or returns "".
-func (a *Agent) takenProblem(ctx context.Context, name string, taken []image.Own) string {
-	for _, o := range taken {
-		if used, err := a.usedOn(ctx, a.node.Cluster.State().Protections[name].Primary, name, o); used || err != nil {
-			continue
-		}
-		return fmt.Sprintf("%s has left %s, so the image that has been put there has no effect on it; "+
-			"remove that image, or see hamgr disks %s", name, o.Path, shell.Arg(name))
-	}
-	return ""
 }
 
 // usedOn reports whether a guest on another host has been given an image under the name of a shared one.

@@ -239,9 +239,10 @@ const (
 	// The last `hamgr backup` of the guest failed, or none has succeeded within the time set by `--overdue-after`.
 	// Action: Check `journalctl -u 'hamgr-backup*'` on the hosts that make backups. A successful backup ends the alarm.
 	Backup = "hamgr.guest.backup"
-	// The host's configuration file is invalid, the host has lost its address, or a certificate is about to expire.
-	// hamgr keeps working in the meantime.
-	// Action: Run `hamgr status` for the details. Fix the file, run `hamgr node set-address`, or renew the certificate.
+	// The host's configuration file is invalid, the host has lost its address, a certificate is about to expire, or a
+	// guest's image on that host needs attention. hamgr keeps working in the meantime.
+	// Action: Run `hamgr status` for the details. Fix the file, run `hamgr node set-address`, renew the certificate, or
+	// run the command that the status gives for the image.
 	Problem = "hamgr.host.problem"
 	// A member of a scale group has stopped or its host has failed. Its flows are lost.
 	// Action: Run `hamgr scale status`, and start the member again if you need it.

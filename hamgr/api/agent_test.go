@@ -60,6 +60,8 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"MeetFunction": func(h hosts.Host) (any, error) {
 			return h.MeetFunction(ctx, name, apiv1.FunctionMeeting{Generation: 7, Certificate: "mine"})
 		},
+		"TakenNames": func(h hosts.Host) (any, error) { return h.TakenNames(ctx, name) },
+		"ImageInUse": func(h hosts.Host) (any, error) { return h.ImageInUse(ctx, "u", []string{name}, 7) },
 		"Stats":      func(h hosts.Host) (any, error) { return h.Stats(), nil },
 		"ScaleStats": func(h hosts.Host) (any, error) { return h.ScaleStats(), nil },
 		"Room":       func(h hosts.Host) (any, error) { return h.Room(), nil },

@@ -298,6 +298,7 @@ type fakeAgent struct {
 	awaited    *atomic.Uint64 // if set, it receives the index of each call to Domain
 
 	older   string // the file from which guests run instead of their newest
+	taken   map[string]string
 	scale   map[string]apiv1.ScaleStats
 	stories []apiv1.Failover
 	node    string

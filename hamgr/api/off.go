@@ -3,12 +3,15 @@ package api
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -36,6 +39,9 @@ func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverReque
 	if err == nil && !fromReplica && stale && q.LoseNewer && s.lacksImages(r.Context(), p) {
 		fromReplica, err = true, rules.BootReplica(p, "replica")
 	}
+	if err == nil {
+		err = s.checkNamesFree(r.Context(), p)
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -46,6 +52,37 @@ func (s *Server) start(r *http.Request, p core.Protection, q apiv1.FailoverReque
 	return s.ordered(r, core.Command{
 		Kind: core.BootSpare, Domain: p.Domain, Generation: p.Generation, Backup: p.Spare.Node, LeavesNewer: true,
 	})
+}
+
+// takenNamesTimeout limits checkNamesFree.
+const takenNamesTimeout = 5 * time.Second
+
+// checkNamesFree refuses a start that would ignore a file under the name of a guest's set-aside image, such as a
+// restored backup. A host that does not answer cannot prevent the start, and reports such a file later.
+func (s *Server) checkNamesFree(ctx context.Context, p core.Protection) error {
+	ctx, cancel := context.WithTimeout(ctx, takenNamesTimeout)
+	defer cancel()
+	reachable, _ := s.reachableNodes(s.Cluster.State())
+	names := slices.DeleteFunc(reachable, func(name string) bool {
+		_, hasImages := p.ImageHost(name)
+		return !p.Disks || !hasImages && name != p.Primary
+	})
+	answers := hosts.Ask(names, func(name string) (map[string]string, error) { return s.host(name).TakenNames(ctx, p.Domain) })
+
+	guest := shell.Arg(p.Domain)
+	for _, host := range names {
+		if targets := slices.Sorted(maps.Keys(answers[host])); len(targets) > 0 {
+			move := ""
+			if host != p.Primary {
+				move = fmt.Sprintf("run hamgr move %s %s, ", guest, shell.Arg(host))
+			}
+			advice := fmt.Sprintf("to keep the guest's present data, rename or delete that file; to start from the file, "+
+				"%sput its path and format into disk %s with virsh edit, and run hamgr disks %s --keep-older", move, targets[0], guest)
+			return apiv1.Failure(apiv1.CodeConflict, advice,
+				"%s would not use %s on %s, which has been created since the guest left that image", p.Domain, answers[host][targets[0]], host)
+		}
+	}
+	return nil
 }
 
 // awaitFinalWrites returns the guest's protection once its replica is as complete as it will get.

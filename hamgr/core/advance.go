@@ -50,6 +50,9 @@ func advance(s *State, c Command, step step) (Event, error) {
 	p.Home = cmp.Or(c.Home, p.Home)
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation - 1 // the generation of the stale replica that is booted
+		if c.Complete {
+			p.Continued = Continuation{Host: p.Former, DisksSince: p.DisksSince}
+		}
 	}
 	s.put(p)
 	event.Domain, event.Generation = p.Domain, p.Generation

@@ -21,7 +21,7 @@
 //	placement         placement.go, ranking.go, capacity*.go, affinity*.go, refusals.go, room.go, risks.go
 //	planned work      move.go, drain*.go, balance.go, plan*.go, turns.go, seed*.go, consent.go, hold*.go
 //	stops and starts  off*.go, power.go, start*.go, transfer*.go
-//	copies of disks   diskcopies.go, resyncsource.go, stale*.go, timeline*.go, inherited.go
+//	copies of disks   diskcopies.go, resyncsource.go, stale*.go, timeline*.go, inherited.go, ownimages.go
 //	partial failures  part*.go, fitness*.go, probation.go, rescue.go
 //	explanations      explain.go, waiting.go, forecast*.go, limit*.go
 //	daemon restarts   daemonrestart.go

@@ -139,6 +139,10 @@ var guestRules = []rule[*Protection]{
 	{"the chosen copy is the primary's or a diverged one", func(p *Protection) bool {
 		return p.Chosen == "" || p.Chosen == p.Primary || slices.Contains(p.Diverged, p.Chosen)
 	}},
+	{"a host reports its images once", func(p *Protection) bool {
+		sameHost := func(a, b ImageHost) bool { return a.Name == b.Name }
+		return len(slices.CompactFunc(slices.Clone(p.ImageHosts), sameHost)) == len(p.ImageHosts)
+	}},
 
 	// Unbuffered traffic.
 	{"only a replicated guest waits for its bypass to close", func(p *Protection) bool {

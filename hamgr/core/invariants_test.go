@@ -24,7 +24,7 @@ func TestEachRuleRejectsAnIllegalState(t *testing.T) {
 		`"wanted_mode":"buffer"`, `"wanted_mode":"restart"`, `"power":{"done":true,"abandoned":"x"}`,
 		off + `"output_fenced":false,"power":{"time":"2020-01-01T00:00:00Z"}`, `"domain":"g2"`, `"on_loss":"restart"`,
 		`"former_paused":true`, `"unfinished":"h3"`, `"transfer":{"host":"h3"}`,
-		off + `"output_fenced":false,"transfer":{"host":"h3","requested":true}`,
+		off + `"output_fenced":false,"transfer":{"host":"h3","requested":true}`, `"image_hosts":[{"name":"h1"},{"name":"h1"}]`,
 	}
 	clusters := []string{
 		`"nodes":{"h1":{"reported":true},"h2":{"reported":true}}`, `"parts":{"h9":[]}`,

@@ -43,6 +43,8 @@ const (
 
 	// Resized records that the guest's memory size has changed, or that it has got its first disk.
 	Resized Kind = "resized"
+	// ImagesRecorded records that a host has own images of the guest; see ownimages.go.
+	ImagesRecorded Kind = "images-recorded"
 
 	// Stale replicas; see stale.go.
 	BootSpare  Kind = "older-copy"       // lost or off -> recovering on the stale replica's host, generation+1

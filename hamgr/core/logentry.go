@@ -116,4 +116,8 @@ type Command struct {
 	// LeavesNewer, for Restart, BootSpare and DisksOlder, means that the guest is started from older disks than its
 	// newest ones, which must be kept.
 	LeavesNewer bool `json:"leaves_newer,omitempty"`
+	// Complete, with LeavesNewer, means that the guest's disks are kept only in case they have changed while it was off.
+	Complete bool `json:"complete,omitempty"`
+
+	ImageHost *ImageHost `json:"image_host,omitempty"` // ImagesRecorded
 }

@@ -42,6 +42,8 @@ func (s State) Proposal(c Command) (Command, error) {
 		return s.cancellation(c)
 	case c.Kind == FailOver:
 		c.Provisional = s.failsOverProvisionally(s.Protections[c.Domain])
+	case c.Kind == BootSpare:
+		c.Complete = s.bootsCompleteReplica(c)
 	case c.Kind == GoSolo:
 		c.KeepsCopy = s.leavesUnfinishedCopy(c)
 	case c.Kind == GiveBack:

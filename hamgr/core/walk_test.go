@@ -227,6 +227,8 @@ func (w *walk) addPayload(c *Command, p Protection) {
 		c.Power = &p.Power
 	case Verified, ReplicaMismatch:
 		c.Verification = &Verification{Time: c.Time, Backup: p.Backup}
+	case ImagesRecorded:
+		c.ImageHost = &ImageHost{Name: w.host(), Shared: oneOf(w, nil, []SharedImage{{Target: "vda", Path: "/share/a", Inode: 2}})}
 	case BackupClaimed:
 		c.BackupClaim = &BackupClaim{Serial: p.Backups.Claim.Serial + 1, Done: w.oneIn(2)}
 	case AutostartRestored, RunsAgain, EndedAgain:

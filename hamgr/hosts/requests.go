@@ -56,6 +56,18 @@ type Host struct {
 		[]apiv1.UnusedDisk, error,
 	) `route:"GET /v1/agent/unused-disks?domain" witness:"allowed"`
 
+	// ImageInUse reports whether a guest on this host uses an image on a share, also as a backing file. The definition of
+	// the guest with the given UUID counts only while that guest runs.
+	ImageInUse func(ctx context.Context, uuid string, paths []string, inode uint64) (
+		bool, error,
+	) `route:"GET /v1/agent/image-in-use?uuid&path&inode"`
+
+	// TakenNames lists the files that have been created under the names of a guest's set-aside images on this host, and
+	// that no guest uses. The keys are the targets of the disks.
+	TakenNames func(ctx context.Context, name string) (
+		map[string]string, error,
+	) `route:"GET /v1/agent/domains/{name}/taken-names" witness:"allowed"`
+
 	// Needs returns what a running guest requires from a backup host. With copyShared, disks on shared storage are
 	// replicated too.
 	Needs func(ctx context.Context, name string, copyShared bool) (

@@ -482,7 +482,7 @@ func readsStory(t *testing.T, open opener) {
 var unseen = []core.Kind{
 	core.Ask, core.AutostartNoted, core.AutostartRestored, core.RunsAgain, core.EndedAgain, core.AlarmsTold,
 	core.BackupClaimed, core.ManagersAuto, core.ManagersByHand, core.Resized, core.Ready, core.Freezing, core.Thawed,
-	core.BypassClosed, core.BypassRestored, core.DaemonRestarting,
+	core.BypassClosed, core.BypassRestored, core.DaemonRestarting, core.ImagesRecorded,
 }
 
 // eventKinds returns the values of all constants of type core.Kind that leave an event.

@@ -24,6 +24,19 @@ func (n *Node) RecordOwn(ctx context.Context, guest virt.Info, disks []image.Dis
 	if err := image.RecordOwn(ctx, n.Libvirt, guest, disks, timeline); err != nil {
 		n.Log.Warn("the guest's images may keep their names after it has left them", "domain", guest.Name, "err", err)
 	}
+	_ = n.ReportOwn(ctx, guest.Name, guest.UUID) // The agent's regular check tries again.
+}
+
+// CatchUpOwn brings the record of a guest's own images in line with what has happened while this host was down.
+func (n *Node) CatchUpOwn(ctx context.Context, name, uuid string) error {
+	err := n.followRenames(ctx, name, uuid)
+	p := n.Cluster.State().Protections[name]
+	if p.UUID != uuid || p.Continued != (core.Continuation{Host: n.Name, DisksSince: p.DisksSince}) {
+		return err
+	}
+	return errors.Join(err, image.ContinueOwn(ctx, n.Libvirt, uuid, p.DisksSince, func(target, path string) bool {
+		return n.UnchangedSinceShutdown(uuid, target, path)
+	}))
 }
 
 // SettledOn returns the host that has a guest's newest disks, or "" if the guest may still need this host's own
@@ -34,8 +47,7 @@ func (n *Node) SettledOn(name, uuid string) string {
 	}
 	s := n.Cluster.State()
 	if p, protected := s.Protections[name]; protected {
-		settled := p.UUID == uuid && p.Phase != core.Recovering && p.Phase != core.Lost && p.OlderDisks == ""
-		if !settled || slices.Contains(slices.Concat(p.Copies, p.Diverged, []string{p.Former}), n.Name) {
+		if p.UUID != uuid || !hasSettled(p, n.Name) {
 			return ""
 		}
 		return p.Primary
@@ -46,6 +58,12 @@ func (n *Node) SettledOn(name, uuid string) string {
 		return ""
 	}
 	return e.Primary
+}
+
+// hasSettled reports whether a protected guest's newest disks are on its primary, and it needs no older ones on a host.
+func hasSettled(p core.Protection, host string) bool {
+	return p.Phase != core.Recovering && p.Phase != core.Lost && p.OlderDisks == "" &&
+		!slices.Contains(slices.Concat(p.Copies, p.Diverged, []string{p.Former}), host)
 }
 
 // MayHaveDiverged reports whether an own image may have writes that the guest's other copies lack.
@@ -68,8 +86,12 @@ func (n *Node) SetAside(ctx context.Context, name, uuid, xml string) error {
 	if err != nil || now.UUID != uuid {
 		return err
 	}
+	if err := n.CatchUpOwn(ctx, name, uuid); err != nil { // SetAside would mistake a renamed image for a deleted one.
+		return err
+	}
 	return image.SetAside(ctx, n.Libvirt, uuid, image.Departure{
 		Now: now, Here: host == n.Name, Holds: func() bool { return n.SettledOn(name, uuid) == host },
+		UsedElsewhere: func(ctx context.Context, o image.Own) (bool, error) { return n.usedElsewhere(ctx, name, uuid, o) },
 	})
 }
 
@@ -96,6 +118,14 @@ func (n *Node) OwnBases(ctx context.Context, name, uuid, xml string) (map[string
 
 // prepareBase returns nil if a new overlay may lie on an own image.
 func (n *Node) prepareBase(ctx context.Context, s core.State, name, uuid string, o image.Own) error {
+	if err := n.CheckBase(ctx, s, name, uuid, o); err != nil {
+		return err
+	}
+	return o.Prepare(ctx, n.Libvirt, uuid)
+}
+
+// CheckBase says what is known to keep a new overlay off an own image. It changes nothing.
+func (n *Node) CheckBase(ctx context.Context, s core.State, name, uuid string, o image.Own) error {
 	switch {
 	case o.Unfit != "":
 		return fmt.Errorf("no overlay can lie on %s: %s", o.Path, o.Unfit)
@@ -106,8 +136,5 @@ func (n *Node) prepareBase(ctx context.Context, s core.State, name, uuid string,
 	case o.Replaced(s.OriginsOf(name)):
 		return fmt.Errorf("disk %s has had another image since it left %s", o.Target, o.Path)
 	}
-	if err := cmp.Or(o.Check(ctx).Err, o.CheckNameFree(ctx, uuid)); err != nil {
-		return err
-	}
-	return o.Prepare(ctx, n.Libvirt, uuid)
+	return cmp.Or(o.Check(ctx).Err, o.CheckNameFree(ctx, uuid))
 }

@@ -93,7 +93,7 @@ func (o Own) Location() string {
 // Replaced reports whether the guest's origins have another image for the target. That may be another disk altogether.
 func (o Own) Replaced(origins map[string]core.Origin) bool {
 	origin, known := origins[o.Target]
-	return known && !o.Is(origin.Path)
+	return known && !o.leadsTo(origin.Path)
 }
 
 // MergesOnRequest reports whether the image can have an overlay only from an earlier release. Such a merge may fill a thin

@@ -17,6 +17,8 @@ func agentRequests(a *agent.Agent) hosts.Host {
 		Guests:           a.Guests,
 		Sightings:        a.Sightings,
 		UnusedDisks:      a.UnusedDisks,
+		ImageInUse:       a.ImageInUse,
+		TakenNames:       a.TakenNames,
 		DiskCopies:       a.DiskCopies,
 		Needs:            a.Needs,
 		PreviewMove:      a.PreviewMove,
