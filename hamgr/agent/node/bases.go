@@ -28,7 +28,9 @@ func BaseFor(ctx context.Context, o image.Own) (storage.Base, error) {
 	if o.Format == "file" || o.Format == "host_device" { // libvirt has opened a raw image without a format driver.
 		base.Format = "raw"
 	}
-	templates, err := describeTemplates(ctx, base.Image)
+	templates, err := image.AtEitherName(ctx, o, func(path string) (string, error) {
+		return describeTemplates(ctx, wire.Image{File: path, Format: base.Format})
+	})
 	base.ID = o.Stamp + templates
 	return base, err
 }
@@ -40,13 +42,13 @@ func describeTemplates(ctx context.Context, i wire.Image) (string, error) {
 	}
 	return storageid.Call(ctx, "the templates of "+i.File, func() (text string, err error) {
 		err = asuser.OrOwner(i.File, func() error {
-			top, err := os.Open(i.File) // BackingChain would take a missing permission for the end of the chain.
-			if err != nil {
-				return err
+			chain, err := storage.BackingChain(i.File)
+			top, unread := os.Open(i.File) // BackingChain takes a missing file or permission for the end of the chain.
+			if unread != nil {
+				return unread
 			}
 			top.Close()
 
-			chain, err := storage.BackingChain(i.File)
 			text = ""
 			for _, path := range chain {
 				if st, unknown := os.Stat(path); unknown == nil && st.Mode().IsRegular() {
@@ -108,6 +110,7 @@ func (n *Node) CheckRead(ctx context.Context, uuid string, bases storage.Bases) 
 
 // OpenBase opens a base through a QEMU without a guest, so that limit applies to each read even if the storage hangs.
 func (n *Node) OpenBase(ctx context.Context, base storage.Base, limit time.Duration) (*image.Reader, error) {
+	image.AwaitSetAside(ctx, base.File)
 	readers, err := image.Open(ctx, n.Libvirt, limit, mirror.Image{Name: base.Target, Path: base.File, Format: base.Format})
 	if err != nil {
 		return nil, fmt.Errorf("open the image below the replica of disk %s: %w", base.Target, err)

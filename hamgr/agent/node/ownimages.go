@@ -24,6 +24,9 @@ func (n *Node) RecordOwn(ctx context.Context, guest virt.Info, disks []image.Dis
 	if err := image.RecordOwn(ctx, n.Libvirt, guest, disks, timeline); err != nil {
 		n.Log.Warn("the guest's images may keep their names after it has left them", "domain", guest.Name, "err", err)
 	}
+	if err := image.RecordSettings(ctx, n.Libvirt, guest.Name, guest.UUID); err != nil && !errors.Is(err, virt.ErrNoDomain) {
+		n.Log.Warn("the guest's disks may keep hamgr's settings after a return", "domain", guest.Name, "err", err)
+	}
 	_ = n.ReportOwn(ctx, guest.Name, guest.UUID) // The agent's regular check tries again.
 }
 

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -82,8 +80,7 @@ func (r *replica) checkLeft(h *node.Handover) error {
 	return nil
 }
 
-// checkRenamed is checkLeft for a file that is set aside. The rename has changed its ctime, but to no later one than
-// that of the link which was then put in its place.
+// checkRenamed is checkLeft for a file that is set aside. The rename has changed its ctime.
 func (r *replica) checkRenamed(then storage.FileVersion, o image.Own) error {
 	_, err := storageid.Call(r.ctx, o.Aside, func() (any, error) {
 		return nil, asuser.OrOwner(o.Aside, func() error {
@@ -91,9 +88,7 @@ func (r *replica) checkRenamed(then storage.FileVersion, o image.Own) error {
 			if err != nil {
 				return err
 			}
-			var link unix.Stat_t
-			_ = unix.Lstat(o.Name, &link) // Without it, no later ctime is accepted.
-			touched := o.Left.Changed > then.Changed || now[0].Changed > max(then.Changed, link.Ctim.Nano())
+			touched := o.Left.Changed > then.Changed || now[0].Changed > max(then.Changed, o.Renamed)
 			if then.Path = o.Aside; touched || !then.SameWrites(now[0]) {
 				return fmt.Errorf("%s has changed", o.Aside)
 			}

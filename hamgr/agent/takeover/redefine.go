@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -24,6 +25,7 @@ func redefine(
 		if err != nil {
 			return err
 		}
+		image.UseOwnersNames(h, t)
 		if err := h.Define(ctx, t.String()); err != nil {
 			return err
 		}
@@ -46,6 +48,7 @@ func redefine(
 	if err != nil {
 		return err
 	}
+	image.UseOwnersNames(h, t)
 	if p.Mode == core.Checkpoint { // The guest may have told others of a state that its disks lack.
 		t.RenewGenerationID()
 	}

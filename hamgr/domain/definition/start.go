@@ -32,9 +32,22 @@ func Start(ctx context.Context, h *virt.Host, xml string) error {
 
 // ColdBoot boots a defined domain. It does not resume from saved memory (virsh managedsave), which would be outdated.
 func ColdBoot(ctx context.Context, h *virt.Host, name string) error {
-	return h.StartDomain(ctx, name, libvirt.DOMAIN_START_FORCE_BOOT, func(d *libvirt.Domain) error {
-		return PreserveSavedMemory(h, d)
+	return whileLent(ctx, h, name, func() error {
+		return h.StartDomain(ctx, name, libvirt.DOMAIN_START_FORCE_BOOT, func(d *libvirt.Domain) error {
+			return PreserveSavedMemory(h, d)
+		})
 	})
+}
+
+// whileLent calls start while the images below a guest's overlays have their names. It does not wait for them to be set aside
+// again, because the guest is booting, and its caller has yet to connect it.
+func whileLent(ctx context.Context, h *virt.Host, name string, start func() error) error {
+	loan, err := image.LendFor(ctx, h, name)
+	if err != nil {
+		return err
+	}
+	defer func() { go loan.End(ctx) }()
+	return start()
 }
 
 // StartDefined starts a guest that last ran on this host, from its existing definition. If newestDir is not empty, the
@@ -52,7 +65,9 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 		return err
 	}
 	h.RepairTuning(ctx, name)
-	err = withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
+	err = whileLent(ctx, h, name, func() error {
+		return withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
+	})
 	return withSavedMemoryAdvice(ctx, h, name, err)
 }
 

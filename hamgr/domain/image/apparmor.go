@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,23 +22,35 @@ var appArmorProfiles = "/etc/apparmor.d/libvirt"
 // before 12.1 puts a deny rule for it into the guest's profile, which overrides the allow rule that it adds for a
 // merge.
 func allowWritesInAppArmor(ctx context.Context, uuid, path string) error {
-	return editProfile(ctx, uuid, func(rules string) (string, error) { return removeDenyRule(ctx, rules, path) })
+	return editProfile(ctx, uuid, filesOfProfile, func(rules string) (string, error) { return removeDenyRule(ctx, rules, path) })
 }
 
-// followRenameInAppArmor lets the guest's QEMU open an image that has been renamed within its directory, and has left a
-// link at oldName. QEMU opens an image again at the end of a migration, and needs its rule to resize it.
-func followRenameInAppArmor(ctx context.Context, uuid, oldName string) error {
-	return editProfile(ctx, uuid, func(rules string) (string, error) {
-		target, err := pathInRules(ctx, oldName)
-		before := filepath.Join(filepath.Dir(target), filepath.Base(oldName))
-		return strings.ReplaceAll(rules, `"`+before+`" rwk,`, `"`+target+`" rwk,`), err
+// allowReadsInAppArmor lets the guest's QEMU keep using a file that is about to get another name in its directory. AppArmor
+// looks up an open file's present name for each new kind of access, such as the lock that a standby takes at a failover. The
+// rule is in the profile itself, because libvirt rewrites its list of files when a device changes.
+func allowReadsInAppArmor(ctx context.Context, uuid, path, newName string) error {
+	return editProfile(ctx, uuid, "", func(rules string) (string, error) {
+		target, err := pathInRules(ctx, path)
+		rule := `  "` + specialInRules.ReplaceAllString(filepath.Join(filepath.Dir(target), newName), "?") + `" rk,` + "\n"
+		before, after, found := strings.CutLast(rules, "}")
+		if err != nil || !found || strings.Contains(rules, rule) {
+			return rules, err
+		}
+		return before + rule + "}" + after, nil
 	})
 }
 
-// editProfile changes the rules for a guest's files and loads them. It does nothing if the guest has no profile.
-func editProfile(ctx context.Context, uuid string, edit func(rules string) (string, error)) error {
+// specialInRules matches the characters of a path that have a meaning in a rule.
+var specialInRules = regexp.MustCompile(`["\\*\[\]{}^@\n]`)
+
+// filesOfProfile is the suffix of the file in which libvirt lists a guest's files.
+const filesOfProfile = ".files"
+
+// editProfile changes the rules in the part of a guest's profile with that suffix, and loads them. It does nothing if the
+// guest has no profile.
+func editProfile(ctx context.Context, uuid, suffix string, edit func(rules string) (string, error)) error {
 	profile := appArmorProfiles + "/libvirt-" + uuid
-	rulesFile := profile + ".files" // libvirt lists the guest's files here.
+	rulesFile := profile + suffix
 	rules, err := os.ReadFile(rulesFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

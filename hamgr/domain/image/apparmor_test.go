@@ -58,24 +58,3 @@ func TestOnlyAMissingAppArmorProfileNeedsNoChange(t *testing.T) {
 		}
 	}
 }
-
-func TestAppArmorProfileFollowsAMergedImage(t *testing.T) {
-	g, dir, before := newReturnedGuest(t), t.TempDir(), appArmorProfiles
-	appArmorProfiles = dir
-	t.Cleanup(func() { appArmorProfiles = before })
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
-	profile := dir + "/libvirt-" + g.note.UUID
-	const others = "  \"/template\" rk,\n  deny \"/template\" w,\n"
-	check.Must(t, errors.Join(
-		os.WriteFile(dir+"/apparmor_parser", []byte("#!/bin/sh\ncp \"$2.files\" \"$2.loaded\"\n"), 0o700),
-		os.WriteFile(profile+".files", []byte(`  "`+g.own.Aside+"\" rwk,\n"+others), 0o600),
-		os.Symlink(filepath.Dir(g.own.Aside), dir+"/linked")))
-
-	check.Must(t, BeginMerge(t.Context(), g.host, g.note.UUID, "vda"))
-	g.note.Base = dir + "/linked/" + filepath.Base(g.own.Aside)
-	check.Must(t, g.note.complete(t.Context(), g.host, diskState{source: g.note.Base}))
-	want := `  "` + g.own.Path + "\" rwk,\n" + others
-	if got, err := os.ReadFile(profile + ".loaded"); string(got) != want {
-		t.Errorf("got the error %v and the loaded rules\n%s\nwant\n%s", err, got, want)
-	}
-}

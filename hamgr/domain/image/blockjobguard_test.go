@@ -2,13 +2,10 @@ package image
 
 import (
 	"errors"
-	"maps"
-	"os"
 	"testing"
 
 	"libvirt.org/go/libvirt"
 
-	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -25,17 +22,5 @@ func TestFailedBlockJobReleasesItsGuest(t *testing.T) {
 	wantError(t, runBlockJob(t.Context(), host, "mover", blockJob{disk: "vda"}), "not supported")
 	if state, _, err := handle.GetState(); state != libvirt.DOMAIN_RUNNING {
 		t.Errorf("got the state %v (%v), want a running guest", state, err)
-	}
-}
-
-func TestMoveTakesTheNameOnlyOfItsOwnPlaceholder(t *testing.T) {
-	to := destination{dir: t.TempDir(), taken: map[string]bool{}}
-	origins := map[string]core.Origin{}
-	for _, uuid := range []string{"own", "other"} {
-		must(t, os.Symlink(placeholderFor(uuid), to.nameOf(uuid)))
-		origins[uuid] = core.Origin{Path: "/vms/" + uuid}
-	}
-	if to.freePlaceholders(t.Context(), "own", origins); !maps.Equal(to.taken, map[string]bool{to.nameOf("own"): false}) {
-		t.Errorf("got %v, want only the guest's own name freed", to.taken)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/storageid"
@@ -38,13 +38,10 @@ func (to destination) nameOf(image string) string {
 	return filepath.Join(to.dir, image)
 }
 
-// freePlaceholders makes the original names available where only the link of a set-aside image has them.
-func (to destination) freePlaceholders(ctx context.Context, uuid string, origins map[string]core.Origin) {
-	for _, origin := range origins {
-		path := filepath.Join(to.dir, filepath.Base(origin.Path))
-		if entry, _ := lookAt(ctx, path); entry.target == placeholderFor(uuid) { // After an error it gets another name.
-			to.taken[path] = false
-		}
+// reserveBases marks the names by which libvirt knows the images below a guest's overlays, although they are set aside.
+func (to destination) reserveBases(h *virt.Host, guest *libvirtxml.Domain) {
+	for _, b := range basesIn(h, guestxml.Tree{Element: guestxml.Build("domain", guest)}) {
+		to.taken[b.Path], to.taken[b.Name] = true, true
 	}
 }
 

@@ -28,9 +28,6 @@ func (s fileStore) create(ctx context.Context, m apiv1.MovedDisk, guest *libvirt
 		return newImage{}, err
 	}
 
-	if err := removeLink(ctx, placeholderFor(guest.UUID), m.To); err != nil {
-		return newImage{}, err
-	}
 	image := newImage{source: fileSource(m.To)}
 	err = changeStorage(ctx, m.To, func() error { return reserveFile(m.To, qemu) })
 	if errors.Is(err, errPrivateDirectory) {

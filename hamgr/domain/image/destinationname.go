@@ -50,12 +50,11 @@ func lookFor(path string) error {
 	return err
 }
 
-// unusedPath returns a path that is free, and marks it in chosen. A path that is false in chosen is free although it
-// exists.
+// unusedPath returns a path that is free, and marks it in chosen.
 func unusedPath(dir, name string, chosen map[string]bool) string {
 	path := filepath.Join(dir, name)
 	for n, ext := 2, filepath.Ext(name); ; n++ {
-		if taken, known := chosen[path]; !taken && (known || lookFor(path) != nil) {
+		if !chosen[path] && lookFor(path) != nil {
 			chosen[path] = true
 			return path
 		}

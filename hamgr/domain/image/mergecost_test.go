@@ -67,7 +67,7 @@ func TestMergeNeedsSpaceOnlyForWhatTheImageLacks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			o := ownOverlay{overlay{path: writeClusters(t, dir+"/overlay", 0, 1, 2, -50, 100), own: c.own}}
+			o := ownOverlay{overlay: overlay{path: writeClusters(t, dir+"/overlay", 0, 1, 2, -50, 100), own: c.own}}
 			o.own.Path = dir + "/image"
 			c.create(t, o.own.Path)
 
@@ -137,7 +137,7 @@ func TestMergeIsEstimatedByFragmentsAndBytes(t *testing.T) {
 	for n := range 14 {
 		numbers = append(numbers, 21+n)
 	}
-	o := ownOverlay{overlay{path: writeClusters(t, t.TempDir()+"/overlay", numbers...), own: g.own}}
+	o := ownOverlay{overlay: overlay{path: writeClusters(t, t.TempDir()+"/overlay", numbers...), own: g.own}}
 	must(t, os.Remove(g.note.Overlay))
 	took, err := o.estimate(t.Context(), g.host, g.note.UUID)
 	if want := 2 * (3*time.Second + time.Minute); took.Round(time.Second) != want || err != nil {

@@ -73,8 +73,16 @@ func checkNoSnapshots(ctx context.Context, target, overlay string) error {
 }
 
 // MergeIntoOwn is MergeOverlaysWithProgress for the overlays on top of a guest's own images, which it also deletes.
+// It merges those of a guest that is off too, because virsh could not start the guest from them.
 func MergeIntoOwn(ctx context.Context, h *virt.Host, name, uuid string, advanced func()) error {
 	progress := onAdvance(advanced)
+	if i, err := h.Inspect(ctx, name); err == nil && i.UUID == uuid && i.IsOff() {
+		plan, err := PlanReturn(ctx, h, i)
+		for _, disk := range plan {
+			err = errors.Join(err, MergeOff(ctx, h, name, disk.Target, progress))
+		}
+		return err
+	}
 	return Return{Guest: name, UUID: uuid, Progress: func(_ string, done, total uint64) { progress(done, total) }}.Run(ctx, h)
 }
 

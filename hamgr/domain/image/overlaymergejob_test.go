@@ -178,7 +178,7 @@ func (g *returnedGuest) wantDisk(returned bool) {
 	g.t.Helper()
 	want := g.note.Overlay
 	if returned {
-		want = g.own.Path
+		want = g.left().own().nameInUse()
 	}
 	defined := g.inspectDefinition()
 	_, unusable := os.Stat(want)

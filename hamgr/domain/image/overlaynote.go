@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/storageid"
@@ -49,7 +48,7 @@ type mergeNote struct {
 	UUID    string `json:"uuid"`
 	Target  string `json:"target"`
 	Overlay string `json:"overlay"`
-	Base    string `json:"base"`
+	Base    string `json:"base"`   // as the QEMU that merges knows it
 	Format  string `json:"format"` // of Base
 
 	stage mergeStage
@@ -226,7 +225,11 @@ func (n *mergeNote) settle(ctx context.Context, h *virt.Host) error {
 	if err != nil {
 		return err
 	}
-	return durable.Record[mergeNote](n.file(h, n.stage)).Remove()
+	if err := durable.Record[mergeNote](n.file(h, n.stage)).Remove(); err != nil {
+		return err
+	}
+	takeBackNames(ctx, h, n.UUID)
+	return nil
 }
 
 func cancelMerge(ctx context.Context, h *virt.Host, name, target string) error {
@@ -251,24 +254,24 @@ func (n *mergeNote) complete(ctx context.Context, h *virt.Host, now diskState) e
 
 	// An image that was set aside again belongs to a guest that has left since.
 	if own, found := images[n.Target]; found && (own.Merging || !own.IsAside) {
-		path, err := GiveBack(ctx, h, n.UUID, n.Target)
-		if err != nil {
+		running := now.source == n.Base && now.domain.ID != nil
+		if own, err = GiveBack(ctx, h, n.UUID, n.Target, running && n.Base == own.Aside); err != nil {
 			return err
 		}
-		if err := n.redefine(ctx, h, Image{Path: path, Format: n.Format}, own.Block); err != nil {
-			return err
+		name := own.nameInUse()
+		if running {
+			name = n.Base
 		}
-		if now.source == n.Base {
-			if err := followRenameInAppArmor(ctx, n.UUID, n.Base); err != nil { // The guest can use its open image.
-				h.Log.Warn("AppArmor may prevent a move or a resize until the guest is restarted", "domain", n.Guest, "cause", err)
-			}
+		if err := n.redefine(ctx, h, own, name); err != nil {
+			return err
 		}
 	}
 	return removeMerged(n.Overlay)
 }
 
 // redefine puts the image in the place of the overlay, in the guest's definition and in the record of its newest images.
-func (n *mergeNote) redefine(ctx context.Context, h *virt.Host, image Image, block bool) error {
+// name is one of the image's, and must be the one that a running guest has.
+func (n *mergeNote) redefine(ctx context.Context, h *virt.Host, own Own, name string) error {
 	text, t, err := h.ReadDefinition(ctx, n.Guest)
 	if errors.Is(err, virt.ErrNoDomain) {
 		return nil
@@ -276,23 +279,23 @@ func (n *mergeNote) redefine(ctx context.Context, h *virt.Host, image Image, blo
 	if err != nil {
 		return err
 	}
-	replaced := func(path string) bool { return path == n.Overlay || path == n.Base }
+	replaced := func(path string) bool { return path == n.Overlay || path == n.Base || own.Is(path) }
 	for _, disk := range t.Devices("disk") {
 		source := disk.SelectElement("source")
-		if source == nil || !replaced(nameOf(source)) {
+		if source == nil || !replaced(nameOf(source)) || virt.TargetDev(disk) != n.Target {
 			continue
 		}
-		setPath(source, image.Path, block)
-		if driver := disk.SelectElement("driver"); driver != nil { // libvirt adds one to each definition for QEMU.
-			driver.CreateAttr("type", image.Format)
-		}
-		guestxml.Put(disk, "backingStore", nil)
+		own.attach(disk, name, n.Format)
 		if err := h.Redefine(ctx, n.Guest, text, t.String()); err != nil {
 			return err
 		}
 	}
 	if err := virt.FlushDefinitions(); err != nil {
 		return err
+	}
+	image := Image{Path: name, Format: n.Format}
+	if !filepath.IsAbs(name) { // The record has the paths of volumes.
+		image.Path = own.Path
 	}
 	return changeRecord(ctx, h, n.Guest, func(r *diskRecord) { r.replace(n.Target, image, replaced, n.Base) })
 }

@@ -195,7 +195,7 @@ func TestMergeOfAGuestThatWasUndefinedIsCompleted(t *testing.T) {
 	g.crashAt(stageSwitched)
 	must(t, g.settleBeforeStart())
 	leftGuest{T: t}.wantData(g.own.Path, "merged data")
-	wantError(t, g.note.redefine(t.Context(), withoutLibvirt(t, g.host), Image{}, false), virt.ErrClosed.Error())
+	wantError(t, g.note.redefine(t.Context(), withoutLibvirt(t, g.host), Own{}, ""), virt.ErrClosed.Error())
 }
 
 func TestMergeReplacesOnlyItsOverlay(t *testing.T) {

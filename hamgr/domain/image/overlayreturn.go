@@ -30,7 +30,10 @@ const pivotAllowance = 10 * time.Second
 var scanAllowance = 500 * time.Millisecond
 
 // ownOverlay is an overlay on top of a guest's own image.
-type ownOverlay struct{ overlay }
+type ownOverlay struct {
+	overlay
+	known string // libvirt's name for the image
+}
 
 // HasOwnOverlay reports whether a disk of the guest may be an overlay on top of its own image. It reads no file.
 func HasOwnOverlay(h *virt.Host, i virt.Info) bool {
@@ -51,7 +54,11 @@ func ownOverlays(ctx context.Context, h *virt.Host, i virt.Info) (list []ownOver
 			return nil, err
 		}
 		if o.own.IsAside {
-			list = append(list, ownOverlay{o})
+			known := o.base // libvirt finds it in the overlay's header, unless the definition has it.
+			if below := disk.BackingStore; below != nil && below.Source != nil {
+				known = cmp.Or(SourceName(below.Source), known)
+			}
+			list = append(list, ownOverlay{o, known})
 		}
 	}
 	return list, nil
@@ -77,7 +84,7 @@ func (o ownOverlay) checkLossless(ctx context.Context, h *virt.Host, uuid string
 
 // checkPossible returns an error if a merge must not begin, even on request.
 func (o ownOverlay) checkPossible(ctx context.Context, h *virt.Host, uuid string) error {
-	if err := cmp.Or(o.own.Damaged(), o.checkLossless(ctx, h, uuid)); err != nil {
+	if err := cmp.Or(o.own.Damaged(), o.own.CheckNameFree(ctx, uuid), o.checkLossless(ctx, h, uuid)); err != nil {
 		return err
 	}
 	return o.checkFits(ctx)
@@ -184,7 +191,7 @@ func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline 
 		return errors.New("the disk is busy with another block job")
 	}
 
-	note := mergeNote{Guest: r.Guest, UUID: r.UUID, Target: o.target, Overlay: o.path, Base: o.base}
+	note := mergeNote{Guest: r.Guest, UUID: r.UUID, Target: o.target, Overlay: o.path, Base: o.known}
 	if note.Format, err = storage.BaseFormat(o.path); err != nil {
 		return err
 	}
@@ -212,10 +219,13 @@ func (r Return) merge(ctx context.Context, h *virt.Host, o ownOverlay, deadline 
 		if err := note.create(h); err != nil {
 			return err
 		}
+		if err := o.giveNameForMerge(ctx, h, r.UUID); err != nil {
+			return err
+		}
 		if err := BeginMerge(ctx, h, r.UUID, o.target); err != nil {
 			return err
 		}
-		if err := allowWritesInAppArmor(ctx, r.UUID, o.base); err != nil {
+		if err := allowWritesInAppArmor(ctx, r.UUID, o.own.Location()); err != nil {
 			return err
 		}
 		return commit()

@@ -83,7 +83,7 @@ func (g *returnedGuest) crashAt(stage mergeStage) {
 func TestStartAfterACrashInEachStepOfAMerge(t *testing.T) {
 	pivot := func(g *returnedGuest) { g.define(g.own.Aside, "raw") }
 	giveBack := func(g *returnedGuest) {
-		_, err := GiveBack(g.t.Context(), g.host, g.note.UUID, "vda")
+		_, err := GiveBack(g.t.Context(), g.host, g.note.UUID, "vda", false)
 		must(g.t, err)
 	}
 	complete := func(g *returnedGuest) { must(g.t, g.note.complete(g.t.Context(), g.host, diskState{})) }

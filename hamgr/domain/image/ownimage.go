@@ -52,17 +52,24 @@ type Own struct {
 	// Retired means that the disk has been detached, or has another image of the owner on this host.
 	Retired bool `json:"retired,omitempty"`
 
+	// Settings is a <disk> element with the owner's <driver> and <source>, and Owner is the value of ownerAttribute.
+	Settings string `json:"settings,omitempty"`
+	Owner    string `json:"owner,omitempty"`
+
 	// Name is what gets renamed: the file without a link in front of it, or /dev/VG/LV. It is empty for other images.
 	Name string `json:"name,omitempty"`
 	// Aside is where the data is while it is set aside, and equals Path if Name is empty. It is stored before the
-	// rename, and stays after GiveBack until the link there has been removed.
+	// rename. It stays without IsAside while the guest runs from the image under that name.
 	Aside   string `json:"aside,omitempty"`
 	IsAside bool   `json:"is_aside,omitempty"`
+	// Link is a set-aside name at which level 14 has left a link to Name. A snapshot may refer to it.
+	Link string `json:"link,omitempty"`
 	// Stamp is a random ID of the data in an image that is set aside. It changes whenever hamgr may have written to it.
 	Stamp string `json:"stamp,omitempty"`
 
-	Left    storage.FileVersion `json:"left,omitzero"`    // of a file, just before the rename changed its ctime
-	Version wire.BaseVersion    `json:"version,omitzero"` // of a file that is set aside
+	Left    storage.FileVersion `json:"left,omitzero"`        // of a file, just before the rename changed its ctime
+	Renamed int64               `json:"renamed_ns,omitempty"` // its ctime just afterwards
+	Version wire.BaseVersion    `json:"version,omitzero"`     // of a file that is set aside
 
 	// Merging means that a merge may be writing to the image, so that Version does not apply, and a device is writable.
 	Merging bool `json:"merging,omitempty"`
@@ -79,12 +86,12 @@ type Own struct {
 
 // Is reports whether path is one of the image's names.
 func (o Own) Is(path string) bool {
-	return path != "" && slices.Contains([]string{o.Path, o.Source, o.Name, o.Aside}, path)
+	return path != "" && slices.Contains([]string{o.Path, o.Source, o.Name, o.Aside, o.Link}, path)
 }
 
-// Location returns the name under which the image can be opened.
+// Location returns the name under which the image can be opened now.
 func (o Own) Location() string {
-	if o.IsAside {
+	if o.IsAside && !o.isLent(context.Background()) {
 		return o.Aside
 	}
 	return o.Path
@@ -269,7 +276,7 @@ func RecordOwn(ctx context.Context, h *virt.Host, i virt.Info, disks []Disk, tim
 			if base := ownBaseOf(ctx, disks, o.Target); base != "" { // The disk may be back from an external snapshot.
 				o.Retired = o.Aside != base
 			}
-			if !o.Retired || o.Aside != "" {
+			if !o.Retired || o.Aside != "" || o.Link != "" {
 				e.Images = append(e.Images, o)
 			}
 		}
@@ -362,9 +369,9 @@ func (o Own) isSameAs(earlier Own) bool {
 	return o.ID.Label == earlier.ID.Label && o.ID.File == earlier.ID.File
 }
 
-// keepNamesOf carries over the set-aside name, at which the running QEMU may need a link. A guest runs from that name
-// itself if GiveBack has found the owner's name taken.
+// keepNamesOf carries over what the name in the running guest's definition does not show.
 func (o *Own) keepNamesOf(earlier Own) {
+	o.Link, o.Settings, o.Owner = earlier.Link, earlier.Settings, earlier.Owner
 	switch {
 	case earlier.Name == "":
 	case o.Path == earlier.Aside:

@@ -65,7 +65,7 @@ func (g leftGuest) setAside() error { return SetAside(g.Context(), g.h, g.uuid, 
 func (g leftGuest) reclaim() error  { return Reclaim(g.Context(), g.h, "mover") }
 
 func (g leftGuest) giveBack() error {
-	_, err := GiveBack(g.Context(), g.h, g.uuid, "vda")
+	_, err := GiveBack(g.Context(), g.h, g.uuid, "vda", false)
 	return err
 }
 
@@ -97,14 +97,13 @@ func (g leftGuest) wantCheck(want storageid.State) {
 	}
 }
 
-// wantAside checks that the owner's name can be neither read nor written, and that the data is intact.
+// wantAside checks that nothing has the owner's name, and that the data is intact.
 func (g leftGuest) wantAside() {
 	g.Helper()
-	_, readErr := os.ReadFile(g.path)
-	if err := os.WriteFile(g.path, nil, 0o600); err == nil || !errors.Is(readErr, fs.ErrNotExist) {
-		g.Fatalf("got %v for a read and %v for a write of %s, want both to fail", readErr, err, g.path)
+	if _, err := os.Lstat(g.own().Name); !errors.Is(err, fs.ErrNotExist) {
+		g.Fatalf("got %v for %s, want nothing there", err, g.path)
 	}
-	g.wantData(g.own().Location(), "data")
+	g.wantData(g.own().Aside, "data")
 	g.wantCheck(storageid.Present)
 }
 
@@ -137,7 +136,7 @@ func TestOwnImageIsSetAsideAndGivenBack(t *testing.T) {
 	stamp := g.own().Stamp
 	must(t, g.setAside())
 	g.wantAside()
-	g.wantFiles("web.img", "web.img.hamgr-base")
+	g.wantFiles("web.img.hamgr-base")
 	if g.own().Stamp != stamp {
 		t.Error("setting it aside again has changed its stamp")
 	}
@@ -147,15 +146,11 @@ func TestOwnImageIsSetAsideAndGivenBack(t *testing.T) {
 	g.wantCheck(storageid.Present)
 	must(t, errors.Join(g.giveBack(), g.giveBack()))
 	g.wantData(g.path, "merged")
-	g.wantData(g.path+".hamgr-base", "merged")
-	if got := ownersName(g.path + ".hamgr-base"); got != g.path {
-		t.Errorf("got %s for the link, want the owner's name", got)
-	}
+	g.wantFiles("web.img")
 
-	t.Log("The guest leaves again before its QEMU has been restarted.")
-	g.replicate(Disk{Target: "vda", Image: Image{Path: g.path + ".hamgr-base", Format: "raw"}})
+	g.replicate(Disk{Target: "vda", Image: Image{Path: g.path, Format: "raw"}})
 	must(t, g.setAside())
-	g.wantFiles("web.img", "web.img.hamgr-base")
+	g.wantFiles("web.img.hamgr-base")
 	g.wantData(g.own().Aside, "merged")
 	if o := g.own(); o.Stamp == stamp || o.Mixed || o.Path != g.path {
 		t.Errorf("got %+v, want a whole image with a new stamp", o)
@@ -165,18 +160,6 @@ func TestOwnImageIsSetAsideAndGivenBack(t *testing.T) {
 	g.tidy(false)
 	g.wantFiles("web.img")
 	g.wantNoRecord()
-}
-
-func TestLinkAtTheSetAsideNameStaysWhileItIsNamed(t *testing.T) {
-	g := leftFile(t)
-	must(t, errors.Join(g.setAside(), g.giveBack()))
-	snapshot := filepath.Dir(g.path) + "/snapshot.qcow2"
-	writeQcow2(t, snapshot, g.path+".hamgr-base")
-	text, _, err := g.h.ReadDefinition(t.Context(), "mover")
-	must(t, err)
-	must(t, g.h.Define(t.Context(), strings.Replace(text, g.path, snapshot, 1)))
-	g.tidy(false)
-	g.wantData(g.path+".hamgr-base", "data")
 }
 
 func TestOwnImageStaysInPlace(t *testing.T) {
@@ -301,7 +284,7 @@ func TestLostGuestBootsFromItsSetAsideImage(t *testing.T) {
 	must(t, EndMerge(t.Context(), g.h, g.uuid, "vda"))
 	wantError(t, g.reclaim(), "a merge into it is unfinished")
 	if got := defined(); got != g.path {
-		t.Errorf("got %s, want the dangling name for a half-merged image", got)
+		t.Errorf("got %s, want the missing name for a half-merged image", got)
 	}
 	g.wantAside()
 }
@@ -324,18 +307,12 @@ func TestOwnerChangesASetAsideImage(t *testing.T) {
 		must(t, g.setAside())
 		return g
 	}
-	t.Run("deletes the link", func(t *testing.T) {
-		g := start(t)
-		must(t, os.Remove(g.path))
-		g.tidy(true)
-		g.wantAside()
-	})
 	t.Run("deletes the file", func(t *testing.T) {
 		g := start(t)
 		must(t, os.Remove(g.own().Aside))
 		g.wantCheck(storageid.Gone)
 		g.tidy(true)
-		g.wantFiles("web.img")
+		g.wantCheck(storageid.Gone)
 		g.tidy(false)
 		g.wantFiles()
 		g.wantNoRecord()
@@ -348,13 +325,13 @@ func TestOwnerChangesASetAsideImage(t *testing.T) {
 	})
 	t.Run("restores a backup over the name", func(t *testing.T) {
 		g := start(t)
-		must(t, errors.Join(os.Remove(g.path), os.WriteFile(g.path, []byte("backup"), 0o600)))
+		g.restoreBackup()
 		if taken := g.tidy(true); len(taken) != 1 {
 			t.Errorf("got %+v, want the name to be reported", taken)
 		}
 		must(t, g.reclaim())
-		if path, err := GiveBack(t.Context(), g.h, g.uuid, "vda"); path != g.path+".hamgr-base" || err != nil {
-			t.Errorf("got %s and %v, want the set-aside name", path, err)
+		if o, err := GiveBack(t.Context(), g.h, g.uuid, "vda", false); o.nameInUse() != g.path+".hamgr-base" || err != nil {
+			t.Errorf("got %+v and %v, want the set-aside name", o, err)
 		}
 		g.wantData(g.path, "backup")
 
@@ -520,7 +497,6 @@ func TestMovedDiskReplacesItsSetAsideImage(t *testing.T) {
 			must(t, g.setAside())
 			to := destination{dir: filepath.Dir(g.path), taken: map[string]bool{}}
 			origins := map[string]core.Origin{"vda": {Path: g.path, Format: "raw"}}
-			to.freePlaceholders(t.Context(), g.uuid, origins)
 			m := apiv1.MovedDisk{Target: "vda"}
 			m.To, _ = chooseFile(to.dir, "mover-vda", origins["vda"], to.taken)
 			i, err := g.h.Inspect(t.Context(), "mover")

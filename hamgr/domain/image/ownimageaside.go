@@ -26,8 +26,8 @@ import (
 )
 
 // An image that a guest has left is set aside, so that a backup job, a restore or an old definition fails instead of
-// using outdated data. A file is renamed, and a dangling link takes its name. A logical volume is renamed, and every
-// device is made read-only. An image on the network is only recorded.
+// using outdated data. A file or a logical volume is renamed, and nothing takes its name, because archivers would
+// save a link. Every device is made read-only. An image on the network is only recorded.
 //
 // The new name is stored before the rename, and Own.IsAside after it. Each function looks where the image really is, so
 // it completes an earlier call that was interrupted at any step.
@@ -64,7 +64,7 @@ func SetAside(ctx context.Context, h *virt.Host, uuid string, d Departure) error
 			case !o.IsAside:
 				err = e.setAside(ctx, o, d)
 			case o.Merging && !d.Here && d.Holds(): // Its previous QEMU may write to the image until it exits.
-				if err = checkUnlocked(ctx, o.Aside); err == nil {
+				if err = checkUnlocked(ctx, o.Location()); err == nil {
 					err = e.endMerge(ctx, o)
 				}
 			}
@@ -130,11 +130,6 @@ func (e *ownEdit) setAside(ctx context.Context, o *Own, d Departure) error {
 			return err
 		}
 	}
-	if !o.Block {
-		if err := linkIfFree(ctx, placeholderFor(e.uuid), o.Name); err != nil {
-			return err
-		}
-	}
 	if err := e.freeze(ctx, o); err != nil {
 		return err
 	}
@@ -169,7 +164,7 @@ func (o Own) CheckNameFree(ctx context.Context, uuid string) error {
 		return nil
 	}
 	entry, err := lookAt(ctx, o.Name)
-	if err == nil && entry.exists && entry.target != placeholderFor(uuid) {
+	if err == nil && entry.exists && entry.target != placeholderFor(uuid) && !o.isLent(ctx) {
 		return fmt.Errorf("%s: %w", o.Name, errNameTaken)
 	}
 	return err
@@ -181,7 +176,7 @@ func (e *ownEdit) moveAside(ctx context.Context, o *Own) error {
 		o.Aside = o.Path
 		return e.save()
 	}
-	if err := o.removeLinkBack(ctx); err != nil {
+	if err := o.noteLink(ctx); err != nil {
 		return err
 	}
 	for n := 1; ; n++ {
@@ -189,42 +184,43 @@ func (e *ownEdit) moveAside(ctx context.Context, o *Own) error {
 		if err != nil {
 			return err
 		}
-		if !entry.exists {
+		if !entry.exists && o.asideName(n) != o.Link {
 			o.Aside = o.asideName(n)
 			break
 		}
 	}
 
-	left, _ := storageid.Call(ctx, o.Name, func() ([]storage.FileVersion, error) {
-		return storage.VersionsOf([]string{o.Name}) // A device has none.
-	})
-	o.Left = storage.FileVersion{}
-	if len(left) > 0 {
-		o.Left = left[0]
-	}
+	o.Left, o.Stamp = versionOfFile(ctx, o.Name), rand.Text() // The stamp tells this record from one with a link.
 	if err := e.save(); err != nil {
 		return err
 	}
-	return o.rename(ctx, o.Name, o.Aside)
+	err := o.rename(ctx, o.Name, o.Aside)
+	o.Renamed = versionOfFile(ctx, o.Aside).Changed
+	return err
 }
 
-// removeLinkBack removes the link that GiveBack has left at the set-aside name.
-func (o Own) removeLinkBack(ctx context.Context) error {
-	if o.Name == "" || o.Aside == "" {
-		return nil
+// versionOfFile returns the zero value for a device, and after an error.
+func versionOfFile(ctx context.Context, path string) storage.FileVersion {
+	versions, err := storageid.Call(ctx, path, func() ([]storage.FileVersion, error) { return storage.VersionsOf([]string{path}) })
+	if err != nil {
+		return storage.FileVersion{}
 	}
-	return removeLink(ctx, filepath.Base(o.Name), o.Aside)
+	return versions[0]
 }
 
-// freeze flushes an image at its set-aside name, protects a device from writes, and records what it contains. A
+// freeze flushes a set-aside image, protects a device from writes, and records what it contains. A
 // QEMU that was killed has not flushed it, and a replica must not rely on data that a power cut would take back.
 func (e *ownEdit) freeze(ctx context.Context, o *Own) error {
-	if err := flushImage(ctx, o.Aside); err != nil {
+	at := o.Aside
+	if o.isLent(ctx) {
+		at = o.Name
+	}
+	if err := flushImage(ctx, at); err != nil {
 		return err
 	}
 	now, err := o.dataVersion(ctx)
 	if err == nil && o.Block {
-		err = o.setReadOnly(ctx, o.Aside, true)
+		err = o.setReadOnly(ctx, at, true)
 	}
 	if err != nil {
 		return err
@@ -281,12 +277,12 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 	case o.onNetwork():
 		return storageid.Answer{Err: fmt.Errorf("%s cannot be examined: %s", o.Path, o.Unfit)}
 	case o.Merging, o.Block && (o.Repairing || o.unfitness() != ""):
-		return o.resolve(ctx, o.Aside)
+		return o.find(ctx)
 	case o.Block:
-		if answer := o.resolve(ctx, o.Aside); answer.State != storageid.Present {
+		if answer := o.find(ctx); answer.State != storageid.Present {
 			return answer
 		}
-		switch readOnly, err := isReadOnly(ctx, o.Aside); {
+		switch readOnly, err := AtEitherName(ctx, o, func(path string) (bool, error) { return isReadOnly(ctx, path) }); {
 		case err != nil:
 			return storageid.Answer{Err: err}
 		case !readOnly:
@@ -298,7 +294,7 @@ func (o Own) Check(ctx context.Context) storageid.Answer {
 
 	switch now, err := o.dataVersion(ctx); {
 	case errors.Is(err, fs.ErrNotExist): // It may have been deleted, or its storage may not be mounted.
-		if answer := o.resolve(ctx, o.Aside); answer.State != storageid.Present {
+		if answer := o.find(ctx); answer.State != storageid.Present {
 			return answer
 		}
 		return storageid.Answer{Err: err}
@@ -320,14 +316,14 @@ func BeginMerge(ctx context.Context, h *virt.Host, uuid, target string) error {
 		if dirty, err := o.isDirty(ctx); dirty || err != nil {
 			return cmp.Or(err, errNotClosed)
 		}
-		if o.ID, err = storageid.Identify(ctx, o.Aside); err != nil { // Its storage may have been copied.
+		if o.ID, err = storageid.Identify(ctx, o.Location()); err != nil { // Its storage may have been copied.
 			return err
 		}
 		o.Stamp, o.Merging, o.Mixed = rand.Text(), true, true
 		if err := e.save(); err != nil || !o.Block {
 			return err
 		}
-		return o.setReadOnly(ctx, o.Aside, false)
+		return o.setReadOnly(ctx, o.Location(), false)
 	})
 }
 
@@ -347,28 +343,39 @@ func (e *ownEdit) endMerge(ctx context.Context, o *Own) error {
 	return e.freeze(ctx, o)
 }
 
-// GiveBack restores the name of a disk's image once that has all of the guest's data again. A link stays at the
-// set-aside name, which the running QEMU uses. It returns the path for the guest's definition. That is the set-aside
-// name if another image has taken the owner's.
-func GiveBack(ctx context.Context, h *virt.Host, uuid, target string) (path string, err error) {
+// GiveBack restores the name of a disk's image once that has all of the guest's data again, and returns the image. It keeps
+// its set-aside name, which is then in Aside, if a running QEMU knows it by that, or if the owner's name is taken.
+func GiveBack(ctx context.Context, h *virt.Host, uuid, target string, keepName bool) (given Own, err error) {
 	err = editImage(ctx, h, uuid, target, func(e *ownEdit, o *Own) error {
-		path = o.Path
-		switch err := e.restoreName(ctx, o); {
-		case errors.Is(err, errNameTaken):
-			path = o.Aside
-		case err != nil:
+		at := o.Name
+		renamed, err := o.isRenamed(ctx)
+		if err == nil && (!keepName || !renamed) {
+			err = e.restoreName(ctx, o)
+		}
+		if keepName && renamed || errors.Is(err, errNameTaken) {
+			at = o.Aside
+		} else if err != nil {
 			return fmt.Errorf("give %s its name back: %w", o.Path, err)
 		}
-		o.markInUse()
+		e.markInUse(ctx, o, at)
+		given = *o
 		return e.save()
 	})
-	return path, err
+	return given, err
 }
 
-func (o *Own) markInUse() {
+// markInUse ends the time in which an image is set aside. at is its name from now on.
+func (e *ownEdit) markInUse(ctx context.Context, o *Own, at string) {
+	if o.IsAside {
+		if err := o.restoreOwner(ctx, at); err != nil {
+			e.host.Log.Warn("the image will keep QEMU's user as its owner", "domain", e.Guest, "cause", err)
+		}
+	} else {
+		_ = o.noteLink(ctx) // Only a link in /dev needs a record.
+	}
 	o.IsAside, o.Merging, o.Mixed, o.Stamp = false, false, false, ""
 	o.Repaired, o.Repairing, o.Checked, o.Damage = wire.BaseVersion{}, false, false, ""
-	if o.Name == "" {
+	if at != o.Aside {
 		o.Aside = ""
 	}
 }
@@ -401,20 +408,15 @@ func (e *ownEdit) restoreName(ctx context.Context, o *Own) error {
 	}
 
 	if renamed {
-		entry, err := lookAt(ctx, o.Name)
-		if err != nil {
+		if err := o.CheckNameFree(ctx, e.uuid); err != nil {
 			return err
-		}
-		if entry.exists && entry.target != placeholderFor(e.uuid) {
-			return errNameTaken
 		}
 		if err := o.rename(ctx, o.Aside, o.Name); err != nil {
 			return err
 		}
 	}
-	err = linkIfFree(ctx, filepath.Base(o.Name), o.Aside)
 	refreshPoolOf(ctx, e.host, o.Name)
-	return err
+	return nil
 }
 
 // refreshPoolOf makes libvirt notice a volume that has got its name back. A definition may refer to it by that name.
@@ -444,7 +446,10 @@ func Reclaim(ctx context.Context, h *virt.Host, name string) error {
 		for n := range e.Images {
 			o := &e.Images[n]
 			isDefined := func(image Image) bool { return o.Is(image.Path) && (image.Path != o.Aside || o.Name == "") }
-			if o.Aside == "" || !slices.ContainsFunc(defined, isDefined) {
+			if !o.IsAside && (o.Aside != "" || o.Link != "") {
+				_ = errors.Join(e.tidySecondName(ctx, o), e.save()) // The start reports a missing image.
+			}
+			if o.Aside == "" && !o.Mixed || !slices.ContainsFunc(defined, isDefined) {
 				continue
 			}
 			if err := e.reclaim(ctx, o); err != nil {
@@ -458,11 +463,15 @@ func Reclaim(ctx context.Context, h *virt.Host, name string) error {
 func (e *ownEdit) reclaim(ctx context.Context, o *Own) error {
 	if o.Name != "" {
 		renamed, err := o.isRenamed(ctx)
-		if err != nil || !renamed {
+		inPlace := (o.IsAside || o.Mixed) && o.resolve(ctx, o.Name).State == storageid.Present // as after a crash in a loan
+		if err != nil || !renamed && !inPlace {
 			return err
 		}
-		// The owner has put another image there, such as a restored backup, and the definition means that one.
-		if entry, err := lookAt(ctx, o.Name); err != nil || entry.exists && entry.target != placeholderFor(e.uuid) {
+		switch err := o.CheckNameFree(ctx, e.uuid); {
+		case inPlace:
+		case errors.Is(err, errNameTaken): // The definition means that image, which may be a restored backup.
+			return nil
+		case err != nil:
 			return err
 		}
 	}
@@ -491,7 +500,7 @@ func (e *ownEdit) reclaim(ctx context.Context, o *Own) error {
 	o.Retired = o.Retired && slices.ContainsFunc(e.Images, func(other Own) bool {
 		return other.Target == o.Target && !other.Retired
 	})
-	o.markInUse()
+	e.markInUse(ctx, o, o.Name)
 	_ = e.save() // A full disk_dir must not prevent the start, and the next session corrects the record.
 	return nil
 }

@@ -135,8 +135,9 @@ func TestVersionOfAFileBeforeItsRenameIsRecorded(t *testing.T) {
 	g := leftFile(t)
 	want, err := storage.VersionsOf([]string{g.path})
 	must(t, errors.Join(err, g.setAside()))
-	if got := g.own().Left; got != want[0] {
-		t.Errorf("got %+v, want %+v", got, want[0])
+	renamed, err := storage.VersionsOf([]string{g.own().Aside})
+	if got := g.own(); got.Left != want[0] || got.Renamed != renamed[0].Changed || err != nil {
+		t.Errorf("got %+v and %v, want %+v, and then the ctime of %+v", got, err, want[0], renamed)
 	}
 }
 
@@ -211,23 +212,21 @@ func TestImageOnUnmountedStorageIsNotGone(t *testing.T) {
 	must(t, os.Remove(g.own().Aside))
 	g.wantCheck(storageid.Unreachable)
 	g.tidy(false)
-	g.wantFiles("web.img")
 	wantError(t, g.giveBack(), "not mounted")
 }
 
 func TestGivingBackAnImageThatIsInPlaceChangesNothing(t *testing.T) {
 	g := leftFile(t)
-	if path, err := GiveBack(t.Context(), g.h, g.uuid, "vda"); path != g.path || err != nil {
-		t.Errorf("got %s and %v, want %s", path, err, g.path)
+	if o, err := GiveBack(t.Context(), g.h, g.uuid, "vda", true); o.nameInUse() != g.path || err != nil {
+		t.Errorf("got %+v and %v, want %s", o, err, g.path)
 	}
 	g.wantFiles("web.img")
 }
 
 func TestPoolLearnsOfAnImageThatHasItsNameAgain(t *testing.T) {
 	for name, c := range map[string]struct{ before, do func(leftGuest) }{
-		"it is renamed":       {func(leftGuest) {}, func(g leftGuest) { must(g.T, g.giveBack()) }},
-		"its link is removed": {func(g leftGuest) { must(g.T, g.giveBack()) }, func(g leftGuest) { g.tidy(true) }},
-		"it is replaced":      {leftGuest.runFromNewFile, func(g leftGuest) { must(g.T, g.retire("vda", g.path)) }},
+		"it is renamed":  {func(leftGuest) {}, func(g leftGuest) { must(g.T, g.giveBack()) }},
+		"it is replaced": {leftGuest.runFromNewFile, func(g leftGuest) { must(g.T, g.retire("vda", g.path)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := asideFile(t)
@@ -251,8 +250,8 @@ func TestStartLeavesASetAsideImageAlone(t *testing.T) {
 			g := asideFile(t)
 			change(g)
 			must(t, g.reclaim())
-			if entry, err := lookAt(t.Context(), g.path); entry.target != placeholderFor(g.uuid) || !g.own().IsAside || err != nil {
-				t.Errorf("got %+v and %v at the owner's name, want the dangling link", entry, err)
+			if entry, err := lookAt(t.Context(), g.path); entry.exists || !g.own().IsAside || err != nil {
+				t.Errorf("got %+v and %v at the owner's name, want nothing", entry, err)
 			}
 		})
 	}
@@ -266,15 +265,6 @@ func TestStartWithoutImagesNeedsNoRecord(t *testing.T) {
 	makeUnreadable(t, string(ownFile(g.h, g.uuid)))
 	g.defineWith("</disk>", "<readonly/></disk>")
 	must(t, g.reclaim())
-}
-
-func TestStartFromAnImageWhoseLinkWasDeleted(t *testing.T) {
-	g := asideFile(t)
-	must(t, errors.Join(os.Remove(g.path), g.reclaim()))
-	g.wantData(g.path, "data")
-	if o := g.own(); o.IsAside || o.Stamp != "" {
-		t.Errorf("got %+v, want an image in use", o)
-	}
 }
 
 func TestRetiredImageFromWhichAGuestStartsIsItsImageAgain(t *testing.T) {

@@ -81,7 +81,7 @@ func ownImageWork() map[string]ownImageCase {
 	}
 	setAside, giveBack, beginMerge := leftGuest.setAside, leftGuest.giveBack, leftGuest.beginMerge
 	interrupted := func(g leftGuest) error { g.changeOwn(func(o *Own) { o.IsAside = false }); return nil }
-	deleteLink := func(g leftGuest) error { return os.Remove(g.path) }
+	placeholder := func(g leftGuest) error { return os.Symlink(placeholderFor(g.uuid), g.path) }
 	deleteImage := func(g leftGuest) error { return os.Remove(g.own().Aside) }
 	tidy := func(protected bool) func(leftGuest) error {
 		return func(g leftGuest) error { _, err := g.tryTidy(g.h, protected); return err }
@@ -91,19 +91,19 @@ func ownImageWork() map[string]ownImageCase {
 
 	anyStat := func(c inject.Call) bool { return c.Name == "statx" } // An unknown answer changes nothing.
 	anyLook := func(c inject.Call) bool { return anyStat(c) || c.Name == "readlink" }
+	lookForLoan := func(c inject.Call) bool { return c.Name == "readlink" } // The next step fails if the name is lent.
 	poolSearch := func(c inject.Call) bool { return anyStat(c) && !strings.Contains(c.Path, asideMark) }
 	statOrRecord := func(c inject.Call) bool { return anyStat(c) || strings.Contains(c.Path+"/", "/own/") }
 	return map[string]ownImageCase{
 		"set aside":              {on(after(), setAside, leftGuest.wantAside), nil},
 		"set aside again":        {on(after(setAside, giveBack), setAside, leftGuest.wantAside), nil},
 		"complete setting aside": {on(after(setAside, interrupted), setAside, leftGuest.wantAside), nil},
-		"begin a merge":          {on(after(setAside), beginMerge, func(g leftGuest) { g.wantCheck(storageid.Present) }), nil},
-		"end a merge":            {on(after(setAside, beginMerge), setAside, leftGuest.wantAside), nil},
+		"begin a merge":          {on(after(setAside), beginMerge, func(g leftGuest) { g.wantCheck(storageid.Present) }), lookForLoan},
+		"end a merge":            {on(after(setAside, beginMerge), setAside, leftGuest.wantAside), anyLook},
 		"give back":              {on(after(setAside), giveBack, inPlace), poolSearch},
 		"start":                  {on(after(setAside), leftGuest.reclaim, inPlace), statOrRecord},
-		"restore the link":       {on(after(setAside, deleteLink), tidy(true), leftGuest.wantAside), nil},
+		"remove a placeholder":   {on(after(setAside, placeholder), tidy(true), leftGuest.wantAside), nil},
 		"forget a deleted image": {on(after(setAside, deleteImage), tidy(false), files()), anyLook},
-		"remove the link back":   {on(after(setAside, giveBack), tidy(false), files("web.img")), anyStat},
 		"list the images": {on(after(setAside), func(g leftGuest) error {
 			_, err := Defined(g.Context(), g.h, "mover", g.uuid)
 			return err

@@ -31,8 +31,7 @@ const (
 	maxLinks      = 8
 )
 
-// placeholderFor returns the target of the link that takes the name of a set-aside file. It lies in a directory that
-// does not exist, because programs could otherwise create a file through the link.
+// placeholderFor returns the target of the dangling link that level 14 put in the place of a set-aside file.
 func placeholderFor(uuid string) string { return "set aside, see hamgr disks/" + uuid }
 
 // CanSetAside reports whether the image at path can be renamed, so that using that path fails afterwards. That holds
@@ -143,7 +142,7 @@ func (o Own) asideName(n int) string {
 	return dir + strings.ToValidUTF8(name[:keep], "") + suffix
 }
 
-// ownersName returns the name that an image has been given back, if path is the link that GiveBack has left for the
+// ownersName returns the name that an image has been given back, if path is the link that level 14 has left for the
 // running QEMU. It returns any other path unchanged.
 func ownersName(path string) string {
 	if !filepath.IsAbs(path) || !strings.Contains(filepath.Base(path), asideMark) {

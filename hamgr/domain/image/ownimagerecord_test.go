@@ -260,9 +260,10 @@ func TestWhatASessionDoesWithAnEarlierImage(t *testing.T) {
 
 func TestImageIsRecordedOnceAfterItsReturn(t *testing.T) {
 	g := leftFile(t)
-	must(t, errors.Join(g.setAside(), g.giveBack()))
+	must(t, g.setAside())
+	link := g.giveBackWithALink()
 	g.replicate(Disk{Target: "vda", Image: Image{Path: g.path}})
-	if got := recordedImages(t, g.h, g.uuid); len(got) != 1 || got[0].Aside != g.path+".hamgr-base" {
+	if got := recordedImages(t, g.h, g.uuid); len(got) != 1 || got[0].Aside != link {
 		t.Errorf("got %+v, want one image with the name of its link", got)
 	}
 }

@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"libvirt.org/go/libvirt"
-
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
@@ -23,7 +21,7 @@ import (
 
 // This file keeps the record of a guest's own images in step with what their owner does, and begins and ends it.
 
-// TidyOwn maintains the links of a guest's own images, and forgets the images that need no record any more. It returns
+// TidyOwn looks after the names of a guest's own images, and forgets the images that need no record any more. It returns
 // the set-aside images whose name leads to a file that no guest uses, such as a restored backup. isProtected and isFree
 // are called while no session can write the record. The latter reports that the guest's images which are in place
 // belong to their owner again.
@@ -37,13 +35,13 @@ func TidyOwn(ctx context.Context, h *virt.Host, uuid string, isProtected, isFree
 				if failures = append(failures, err); isTaken {
 					taken = append(taken, *o)
 				}
-			} else if o.Aside != "" {
-				failures = append(failures, e.tidyLinkBack(ctx, o))
+			} else if o.Aside != "" || o.Link != "" {
+				failures = append(failures, e.tidySecondName(ctx, o))
 			}
 		}
 
 		free := isFree()
-		e.Images = slices.DeleteFunc(e.Images, func(o Own) bool { return o.Aside == "" && (o.Retired || free) })
+		e.Images = slices.DeleteFunc(e.Images, func(o Own) bool { return o.Aside == "" && o.Link == "" && (o.Retired || free && !o.Mixed) })
 		return errors.Join(append(failures, e.save())...)
 	})
 	return taken, err
@@ -56,20 +54,22 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 		o.IsAside, o.Aside, o.Retired = false, "", true
 		return false, nil
 	}
+	if o.Name == "" {
+		return false, nil
+	}
+	if err := removeLink(ctx, placeholderFor(e.uuid), o.Name); err != nil {
+		return false, err
+	}
 	renamed, err := o.isRenamed(ctx)
 	if err != nil {
 		return false, err
 	}
 
-	if o.Name != "" && !renamed {
+	if !renamed {
 		switch {
-		case o.resolve(ctx, o.Name).State == storageid.Present: // Its owner has renamed it, or GiveBack was interrupted.
-			o.IsAside, o.Merging, o.Retired = false, false, o.Retired || !protected && !o.Mixed
-			return false, nil
+		case o.resolve(ctx, o.Name).State == storageid.Present:
+			return false, e.tidyInPlace(ctx, o, protected)
 		case !protected && o.resolve(ctx, o.Aside).State == storageid.Gone: // Its owner has deleted it.
-			if err := removeLink(ctx, placeholderFor(e.uuid), o.Name); err != nil {
-				return false, err
-			}
 			o.IsAside, o.Aside, o.Retired = false, "", true
 			return false, nil
 		}
@@ -77,18 +77,9 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	if !protected || o.Retired { // Its owner may do anything with the name.
 		return false, nil
 	}
-	if o.Name == "" {
-		return false, nil
-	}
 
-	entry, err := lookAt(ctx, o.Name)
-	switch {
-	case err != nil, entry.target == placeholderFor(e.uuid):
+	if entry, err := lookAt(ctx, o.Name); err != nil || !entry.exists {
 		return false, err
-	case !entry.exists && renamed && !o.Block: // Without the link, a restore would succeed, and be ignored.
-		return false, linkIfFree(ctx, placeholderFor(e.uuid), o.Name)
-	case !entry.exists:
-		return false, nil
 	}
 	used, err := InUse(ctx, e.host, []string{o.Name}, e.uuid)
 	return !used && err == nil, err
@@ -102,55 +93,63 @@ func (e *ownEdit) isReleased(ctx context.Context, o Own) bool {
 	return o.Check(ctx).State == storageid.Changed || !readOnly && len(above) == 0 && err == nil && unknown == nil
 }
 
-// tidyLinkBack removes the link at the set-aside name of an image that is in place, once nothing refers to that name.
-func (e *ownEdit) tidyLinkBack(ctx context.Context, o *Own) error {
-	if renamed, err := o.isRenamed(ctx); err != nil || renamed || o.Name == "" {
+// tidyInPlace is tidyAside for an image that has the owner's name. Unless an overlay needs it, or it is on loan, its owner
+// has renamed it, or a start from it could not be recorded.
+func (e *ownEdit) tidyInPlace(ctx context.Context, o *Own, protected bool) error {
+	if e.isOnLoan(*o) {
+		return nil
+	}
+	above, err := OverlaysOn(ctx, e.host, e.uuid, *o)
+	if err != nil {
 		return err
 	}
-	if o.resolve(ctx, o.Name).State == storageid.Unreachable {
-		return nil // The link may be on storage that is not mounted.
+	if len(above) > 0 {
+		switch g, err := lookUpGuest(ctx, e.host, e.uuid); {
+		case err != nil:
+			return err
+		case o.Mixed || !o.Is(g.live[o.Target]) && !o.Is(g.next[o.Target]):
+			return e.takeBack(ctx, *o)
+		}
 	}
-	if needed, err := isNamed(ctx, e.host, e.uuid, o.Aside); err != nil || needed {
-		return err
-	}
-	if err := o.removeLinkBack(ctx); err != nil {
-		return err
-	}
-	o.Aside = ""
-	refreshPoolOf(ctx, e.host, o.Name)
+	o.IsAside, o.Aside, o.Merging, o.Retired = false, "", false, o.Retired || !protected && !o.Mixed
 	return nil
 }
 
-// isNamed reports whether a guest refers to this very path, or may do so in a snapshot or in its saved memory.
-func isNamed(ctx context.Context, h *virt.Host, uuid, path string) (bool, error) {
-	var paths []string
-	stored, err := virt.Query(ctx, h, "look for references to "+path, func(c *libvirt.Connect) (bool, error) {
-		d, err := c.LookupDomainByUUIDString(uuid)
-		if err != nil {
-			return false, err
-		}
-		defer d.Free()
-		live, persistent, err := virt.LiveAndPersistent(d)
-		if err != nil {
-			return false, err
-		}
-		paths = referencedPaths(live, persistent)
-		snapshots, err := d.SnapshotNum(0)
-		saved, savedErr := d.HasManagedSaveImage(0)
-		return snapshots > 0 || saved, errors.Join(err, savedErr)
-	})
-	switch {
-	case virt.HasCode(err, libvirt.ERR_NO_DOMAIN):
-		return false, nil
-	case err != nil, stored:
-		return true, err
-	case slices.Contains(paths, path):
-		return true, nil
+// tidySecondName is TidyOwn for an image that is not set aside, but still has a set-aside name.
+func (e *ownEdit) tidySecondName(ctx context.Context, o *Own) error {
+	if err := o.noteLink(ctx); err != nil {
+		return err
 	}
-	return storageid.Once(ctx, storageid.WorkPatience, "read the backing files of the guest", func() (bool, error) {
-		backing, err := backingChains(paths)
-		return slices.Contains(backing, path), err
-	})
+	state := o.resolve(ctx, o.Name).State
+	if o.Aside == "" && (state == storageid.Gone || state == storageid.Changed) {
+		o.Link = ""
+	}
+	if o.Link != "" && o.Block && state == storageid.Present {
+		if err := linkIfFree(ctx, filepath.Base(o.Name), o.Link); err != nil { // A reboot empties /dev.
+			return err
+		}
+	}
+	if o.Retired || o.Mixed {
+		return nil
+	}
+	return e.alignNames(ctx, o)
+}
+
+// noteLink converts the record of an image that level 14 has given its name back. That kept Aside for the link. The link
+// is never removed, because the header of an external snapshot may name it.
+func (o *Own) noteLink(ctx context.Context) error {
+	if o.Aside == "" || o.Name == "" || o.resolve(ctx, o.Name).State != storageid.Present {
+		return nil
+	}
+	entry, err := lookAt(ctx, o.Aside)
+	if err != nil {
+		return err
+	}
+	if entry.target == filepath.Base(o.Name) || !entry.exists && o.Block && o.Link == "" && o.Stamp == "" {
+		o.Link = o.Aside
+	}
+	o.Aside = ""
+	return nil
 }
 
 // AdoptOwn records the own images of a guest that was protected by a release below level 14, which kept no such record.
@@ -257,8 +256,10 @@ func (o Own) HasSnapshots(ctx context.Context) (bool, error) {
 	if o.Format != "qcow2" {
 		return false, nil
 	}
-	return storageid.Call(ctx, o.Aside, func() (bool, error) {
-		return readImage(o.Aside, func(f *os.File) (bool, error) { return qcow2.HasSnapshots(f) })
+	return AtEitherName(ctx, o, func(path string) (bool, error) {
+		return storageid.Call(ctx, path, func() (bool, error) {
+			return readImage(path, func(f *os.File) (bool, error) { return qcow2.HasSnapshots(f) })
+		})
 	})
 }
 

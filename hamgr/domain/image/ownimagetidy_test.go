@@ -19,7 +19,7 @@ func (g leftGuest) tryTidy(h *virt.Host, protected bool) ([]Own, error) {
 }
 
 func (g leftGuest) restoreBackup() {
-	must(g.T, errors.Join(os.Remove(g.path), os.WriteFile(g.path, []byte("backup"), 0o600)))
+	must(g.T, os.WriteFile(g.path, []byte("backup"), 0o600))
 }
 
 // runFromNewFile leaves what a move of the disk to the owner's name does.
@@ -46,7 +46,7 @@ func TestSetAsideImageOutlastsTheProtection(t *testing.T) {
 	g.tidy(false)
 	g.wantAside()
 
-	must(t, errors.Join(os.Remove(g.path), os.Truncate(g.own().Aside, 1)))
+	must(t, os.Truncate(g.own().Aside, 1))
 	g.tidy(false)
 	g.wantFiles("web.img.hamgr-base")
 	if o := g.own(); !o.IsAside {
@@ -56,10 +56,10 @@ func TestSetAsideImageOutlastsTheProtection(t *testing.T) {
 
 func TestTakenNameIsReportedOnlyIfNoGuestUsesIt(t *testing.T) {
 	for name, change := range map[string]func(leftGuest){
-		"the link is there":    func(leftGuest) {},
+		"the name is free":     func(leftGuest) {},
 		"another guest has it": func(g leftGuest) { g.restoreBackup(); defineNeighbour(g.T, g.h, fileDisk("vda", g.path)) },
 		"the image is retired": func(g leftGuest) { g.restoreBackup(); g.changeOwn(func(o *Own) { o.Retired = true }) },
-		"both names are free":  func(g leftGuest) { must(g.T, errors.Join(os.Remove(g.path), os.Remove(g.own().Aside))) },
+		"both names are free":  func(g leftGuest) { must(g.T, os.Remove(g.own().Aside)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := asideFile(t)
@@ -91,59 +91,12 @@ func TestImageThatItsOwnerHasRenamedBack(t *testing.T) {
 			must(t, os.Rename(g.own().Aside, g.path))
 			g.changeOwn(func(o *Own) { o.Mixed, o.Merging, o.Retired = c.mixed, c.mixed, c.retired })
 			g.tidy(c.protected)
-			if o := recordedImages(t, g.h, g.uuid)[0]; o.Retired != c.want || o.IsAside || o.Merging {
-				t.Errorf("got %+v, want an image in place that is retired: %t", o, c.want)
+			images := recordedImages(t, g.h, g.uuid) // A retired image in place needs no record.
+			if (len(images) == 0) != c.want || len(images) > 0 && (images[0].IsAside || images[0].Merging || images[0].Retired) {
+				t.Errorf("got %+v, want an image in place that is forgotten: %t", images, c.want)
 			}
 		})
 	}
-}
-
-func TestLinkAtTheSetAsideNameStaysWhileItMayBeNeeded(t *testing.T) {
-	for name, change := range map[string]func(leftGuest){
-		"the guest runs from it": func(g leftGuest) {
-			g.defineWith(g.path, g.path+".hamgr-base")
-			must(g.T, g.domain.Create())
-			g.defineWith(g.path+".hamgr-base", g.path)
-		},
-		"the guest has a snapshot": func(g leftGuest) {
-			s, err := g.domain.CreateSnapshotXML("<domainsnapshot/>", 0)
-			must(g.T, err)
-			g.Cleanup(func() { must(g.T, errors.Join(s.Delete(0), s.Free())) })
-		},
-		"the guest is saved": func(g leftGuest) {
-			must(g.T, errors.Join(g.domain.Create(), g.domain.ManagedSave(0)))
-			g.Cleanup(func() { must(g.T, g.domain.ManagedSaveRemove(0)) })
-		},
-		"its storage is not mounted": func(g leftGuest) {
-			must(g.T, os.Remove(g.path))
-			g.changeOwn(func(o *Own) { o.ID.Mount = filepath.Dir(o.Path) + "/unmounted" })
-		},
-		"the image is there again": func(g leftGuest) { must(g.T, os.Rename(g.path, g.path+".hamgr-base")) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			g := asideFile(t)
-			must(t, g.giveBack())
-			change(g)
-			g.tidy(false)
-			if err := lookFor(g.path + ".hamgr-base"); err != nil || g.own().Aside == "" {
-				t.Errorf("got %v and %+v, want the name and its record", err, g.own())
-			}
-		})
-	}
-}
-
-func TestLinkOfAGuestThatIsUndefinedIsRemoved(t *testing.T) {
-	g := asideFile(t)
-	must(t, g.giveBack())
-	_, err := g.tryTidy(withoutLibvirt(t, g.h), false)
-	wantError(t, err, virt.ErrClosed.Error())
-	g.wantFiles("web.img", "web.img.hamgr-base")
-
-	const undefined = "00000000-0000-4000-8000-000000000001"
-	must(t, os.Rename(string(ownFile(g.h, g.uuid)), string(ownFile(g.h, undefined))))
-	g.uuid = undefined
-	g.tidy(false)
-	g.wantFiles("web.img")
 }
 
 func TestMovedDiskDeletesOnlyTheImageThatItHasReplaced(t *testing.T) {

@@ -72,7 +72,7 @@ func TestImageIsReclaimedOnlyBelowAKnownReplica(t *testing.T) {
 }
 
 func TestOverlayOfUnknownSizeIsNotMergedAutomatically(t *testing.T) {
-	o := ownOverlay{overlay{path: t.TempDir() + "/vda.own.qcow2", base: t.TempDir(), own: Own{Format: "qcow2"}}}
+	o := ownOverlay{overlay: overlay{path: t.TempDir() + "/vda.own.qcow2", base: t.TempDir(), own: Own{Format: "qcow2"}}}
 	_, err := o.checkAutomatic(t.Context())
 	wantError(t, err, "no such file")
 }

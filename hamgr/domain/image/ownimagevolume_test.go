@@ -77,10 +77,10 @@ func TestVolumeIsWritableOnlyForItsGuest(t *testing.T) {
 
 	must(t, v.giveBack())
 	v.wantLVM(unprotect, "lvrename web-hamgr-base web")
-	v.wantFiles("web", "web-hamgr-base")
+	v.wantFiles("web")
 	v.wantWritable(true)
 	must(t, v.giveBack())
-	v.wantLVM("lvchange --permission rw web")
+	v.wantLVM()
 }
 
 // LVM merges a snapshot only into a writable volume.
@@ -117,6 +117,7 @@ func TestVolumeThatLVMCannotChange(t *testing.T) {
 
 	must(t, errors.Join(os.Remove(broken), v.setAside()))
 	newFile(t, broken)
+	v.wantFiles("web-hamgr-base")
 	wantError(t, v.reclaim(), "lvrename: exit status 5")
 	v.wantFiles("web-hamgr-base")
 }

@@ -35,7 +35,7 @@ func PlanMove(ctx context.Context, h *virt.Host, name string, q apiv1.DiskMoveRe
 	if err != nil {
 		return nil, err
 	}
-	to.freePlaceholders(ctx, i.UUID, origins)
+	to.reserveBases(h, i.Domain)
 	disks, err := list(ctx, h, i)
 	if err != nil {
 		return nil, err

@@ -11,18 +11,26 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 )
 
 // A definition can name an image as a file, as a block device or as a volume of a storage pool, at any depth of a
 // backing chain. This file reduces those forms to paths, so that other code does not have to know about pools.
 
-// Resolved returns a view of a domain in which each local volume is a file or a block device. The view is valid only
-// on this host, and must not be defined. After an error, the result is d itself. d may be nil.
+// Resolved returns a view of a domain in which each local volume is a file or a block device, and each set-aside
+// image below an overlay has its present name. The view is valid only on this host, and must not be defined. After an
+// error, the result is d itself. d may be nil.
 func Resolved(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (*libvirtxml.Domain, error) {
-	if !slices.ContainsFunc(sourcesOf(d), func(s *libvirtxml.DomainDiskSource) bool { return s.Volume != nil }) {
+	isIndirect := func(s *libvirtxml.DomainDiskSource) bool {
+		return s.Volume != nil || storage.IsOwnOverlay(SourceName(s))
+	}
+	if !slices.ContainsFunc(sourcesOf(d), isIndirect) {
 		return d, nil
 	}
 	t := guestxml.Tree{Element: guestxml.Build("domain", d)}
+	for _, b := range basesIn(h, t) {
+		setPath(b.source, b.Location(), b.Block)
+	}
 	if err := ResolveTree(ctx, h, t); err != nil {
 		return d, err
 	}

@@ -84,7 +84,7 @@ func backingStore(chain []Image) *etree.Element {
 // because its guest does not send flushes.
 func setCacheMode(driver *etree.Element, file Image) {
 	direct, cached := "none", "writeback"
-	if was := driver.SelectAttrValue("cache", ""); was == "writethrough" || was == "directsync" {
+	if isWriteThrough(driver) {
 		direct, cached = "directsync", "writethrough"
 	}
 	if allowsDirectIO(file) {
@@ -95,4 +95,9 @@ func setCacheMode(driver *etree.Element, file Image) {
 	if driver.SelectAttrValue("io", "") == "native" { // libvirt refuses it without direct I/O.
 		driver.RemoveAttr("io")
 	}
+}
+
+func isWriteThrough(driver *etree.Element) bool {
+	cache := driver.SelectAttrValue("cache", "")
+	return cache == "writethrough" || cache == "directsync"
 }

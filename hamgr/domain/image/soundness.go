@@ -140,7 +140,7 @@ func (o Own) isDirty(ctx context.Context) (bool, error) {
 	if o.Repairing || !o.needsExamination() {
 		return o.Repairing, nil
 	}
-	return isDirty(ctx, o.Aside)
+	return AtEitherName(ctx, o, func(path string) (bool, error) { return isDirty(ctx, path) })
 }
 
 func isDirty(ctx context.Context, path string) (bool, error) {
@@ -190,8 +190,13 @@ func (o Own) editSame(ctx context.Context, h *virt.Host, uuid string, edit func(
 }
 
 func (e *ownEdit) beginRepair(ctx context.Context, o *Own) (err error) {
-	if o.Merging {
+	if o.Merging || e.isOnLoan(*o) {
 		return ErrImageInUse
+	}
+	if o.isLent(ctx) { // A crash has left it so.
+		if err := e.takeBack(ctx, *o); err != nil {
+			return err
+		}
 	}
 	if err := cmp.Or(o.Check(ctx).Err, checkNoQEMU(ctx, e.host, e.uuid), checkUnlocked(ctx, o.Aside)); err != nil {
 		return err
@@ -228,7 +233,7 @@ func (e *ownEdit) endRepair(ctx context.Context, o *Own) (err error) {
 
 // dataVersion returns the version by which overlays know a set-aside file. A repair changes the file, but not its data.
 func (o Own) dataVersion(ctx context.Context) (wire.BaseVersion, error) {
-	now, err := versionOfBase(ctx, o.Aside)
+	now, err := AtEitherName(ctx, o, func(path string) (wire.BaseVersion, error) { return versionOfBase(ctx, path) })
 	if err == nil && o.Repaired != (wire.BaseVersion{}) && baseFits(baseRecord(o.Repaired, o.Repairing), now) {
 		now.Size, now.Modified = o.Version.Size, o.Version.Modified
 	}
@@ -282,7 +287,7 @@ var errDamaged = errors.New("hamgr does not write to it")
 func (o Own) checkMetadata(ctx context.Context, h *virt.Host, uuid string) error {
 	if o.needsExamination() {
 		_, err := checks.run(ctx, o, func(ctx context.Context) error {
-			result := checkClosed(ctx, o.Aside)
+			_, result := AtEitherName(ctx, o, func(path string) (any, error) { return nil, checkClosed(ctx, path) })
 			if result != nil && !errors.Is(result, qcow2.ErrCorrupt) {
 				return result
 			}
@@ -371,6 +376,9 @@ var queryBase = func(ctx context.Context, h guestHost, name, target string) (s b
 // checkSound returns nil if the QEMU of a domain may merge the overlay into the guest's own image.
 func (o ownOverlay) checkSound(ctx context.Context, h *virt.Host, uuid, domain string) error {
 	base, err := queryBase(ctx, h, domain, o.target)
+	if err == nil {
+		err = o.checkOpenIn(ctx, virt.QEMUPID(domain))
+	}
 	if err != nil {
 		return err
 	}

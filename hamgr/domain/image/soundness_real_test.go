@@ -149,7 +149,7 @@ func (g *crashingGuest) wantTwin() {
 	g.Helper()
 	_ = g.monitor.Execute(g.Context(), "quit", nil, nil) // QEMU may exit before it replies.
 	check.Receive(g.T, g.process.Ctx.Done(), "QEMU exits")
-	must(g.T, errors.Join(g.domain.Destroy(), SettleMerges(g.Context(), g.h)))
+	must(g.T, errors.Join(g.domain.Destroy(), SettleMerges(g.Context(), g.h), g.reclaim()))
 	if found := qemuimg.Errors(g.T, g.path); found != "" {
 		g.Errorf("qemu-img check says: %s", found)
 	}

@@ -59,11 +59,16 @@ func withStandIn(ctx context.Context, h *virt.Host, name, target string, work fu
 	if err := cmp.Or(s.destroy(ctx), settleNotes(ctx, h, i.UUID)); err != nil {
 		return err
 	}
-	if s.guest, err = h.Inspect(ctx, name); err != nil {
+	if err := s.inspectGuest(ctx, name, i.UUID); err != nil {
 		return err
 	}
-	if !s.guest.IsOff() || s.guest.UUID != i.UUID {
-		return ErrStarted
+	loan, err := LendFor(ctx, h, name)
+	if err != nil {
+		return err
+	}
+	defer loan.End(ctx)
+	if err := s.inspectGuest(ctx, name, i.UUID); err != nil {
+		return err
 	}
 
 	defer s.hold(nil)
@@ -79,6 +84,13 @@ func withStandIn(ctx context.Context, h *virt.Host, name, target string, work fu
 		err = context.Cause(ctx)
 	}
 	return errors.Join(err, s.destroy(context.WithoutCancel(ctx)))
+}
+
+func (s *standIn) inspectGuest(ctx context.Context, name, uuid string) (err error) {
+	if s.guest, err = s.host.Inspect(ctx, name); err == nil && (!s.guest.IsOff() || s.guest.UUID != uuid) {
+		return ErrStarted
+	}
+	return err
 }
 
 func (s *standIn) create(ctx context.Context) error {

@@ -70,7 +70,7 @@ func MergeOff(ctx context.Context, h *virt.Host, name, target string, progress f
 			}
 		}
 		return s.merge(ctx, func(o ownOverlay) error {
-			if err := allowWritesInAppArmor(ctx, s.uuid, o.base); err != nil {
+			if err := allowWritesInAppArmor(ctx, s.uuid, o.own.Location()); err != nil {
 				return err
 			}
 			return runOrGiveUp(ctx, h, s.name, standInMergeJob(target, progress))
@@ -122,9 +122,9 @@ func (s *standIn) switchToBase(ctx context.Context, o ownOverlay) error {
 	if err != nil {
 		return err
 	}
-	n := mergeNote{Guest: o.guest, Target: o.target, Overlay: o.path, Base: o.base}
+	n := mergeNote{Guest: o.guest, Target: o.target, Overlay: o.path, Base: o.known, Format: format}
 	// The note is settled by the definition, so no change of that may be pending.
-	return n.redefine(context.WithoutCancel(ctx), s.host, Image{Path: o.base, Format: format}, o.own.Block)
+	return n.redefine(context.WithoutCancel(ctx), s.host, o.own, o.known)
 }
 
 // RelocateOff is Relocate for a guest that is off. It calls switched once the guest's definition has the new image, while

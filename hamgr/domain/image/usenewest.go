@@ -50,6 +50,7 @@ func UseNewest(ctx context.Context, h *virt.Host, report apiv1.GuestDisks) error
 	if err := checkAttachedOnce(t, report); err != nil {
 		return err
 	}
+	UseOwnersNames(h, t)
 	return h.Redefine(ctx, report.Domain, text, t.String())
 }
 

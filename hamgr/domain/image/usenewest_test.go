@@ -150,7 +150,7 @@ func TestNewestOverlayIsDefinedWithItsBase(t *testing.T) {
 	newest := apiv1.DiskFile{Target: "vda", Defined: g.own.Path, Newest: g.note.Overlay, Format: "qcow2"}
 	must(t, UseNewest(t.Context(), g.host, apiv1.GuestDisks{Domain: "mover", Disks: []apiv1.DiskFile{newest}}))
 	chain := sourcesOf(g.inspect().Domain)
-	if len(chain) < 2 || SourceName(chain[1]) != g.own.Aside {
-		t.Errorf("got %d images, want the overlay and %s", len(chain), g.own.Aside)
+	if len(chain) < 2 || SourceName(chain[1]) != g.own.Path {
+		t.Errorf("got %d images, want the overlay and %s", len(chain), g.own.Path)
 	}
 }

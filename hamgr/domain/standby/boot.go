@@ -72,7 +72,12 @@ func Define(ctx context.Context, h *virt.Host, spec Spec) error {
 
 // defineForBoot prepares the replica's disks and defines the guest. isNew means that libvirt did not know it before.
 func defineForBoot(ctx context.Context, h *virt.Host, spec Spec) (d *libvirtxml.Domain, isNew bool, err error) {
-	d, text, err := render(bootTree(ctx, h, spec))
+	t, err := bootTree(ctx, h, spec)
+	if err != nil {
+		return nil, false, err
+	}
+	image.UseOwnersNames(h, t)
+	d, text, err := render(t, nil)
 	if err != nil {
 		return nil, false, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/qemuversion"
 	"github.com/hamgr/hamgr/storage"
@@ -29,7 +30,14 @@ func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
 		return nil, err
 	}
 	token := rand.Text()
-	def, xml, err := render(standbyTree(ctx, spec, token))
+	t, err := standbyTree(ctx, spec, token)
+	if err != nil {
+		return nil, err
+	}
+	if !spec.trial {
+		defer image.Lend(ctx, h, t).End(ctx)
+	}
+	def, xml, err := render(t, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -82,6 +82,7 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 		if !ok {
 			return fmt.Errorf("disk %s of %s has no replica here", disk.Target.Dev, d.Name)
 		}
+		image.AwaitSetAside(ctx, spec.Under[disk.Target.Dev].Path)
 		backing, err := image.WithTemplates(ctx, spec.Under[disk.Target.Dev])
 		if err != nil {
 			return err

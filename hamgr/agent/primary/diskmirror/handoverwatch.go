@@ -103,8 +103,8 @@ func filesOf(volume image.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
 		switch s := b.Source; {
 		case s != nil && s.File != nil:
 			opened = append(opened, s.File.File)
-		case s != nil && s.Block != nil:
-			opened = append(opened, s.Block.Dev)
+		case s != nil && (s.Block != nil || s.Volume != nil):
+			opened = append(opened, image.SourceName(s))
 		default:
 			return nil, errors.New("one of its backing images is neither a file nor a device")
 		}
@@ -113,6 +113,9 @@ func filesOf(volume image.Disk, disk *libvirtxml.DomainDisk) ([]string, error) {
 	chain, err := storage.BackingChain(volume.Image.Path)
 	if err != nil {
 		return nil, err
+	}
+	if storage.IsOwnOverlay(volume.Image.Path) && len(chain) > 0 && len(opened) > 0 { // libvirt has the owner's name for its base.
+		opened[0] = chain[0]
 	}
 	if !slices.EqualFunc(chain, opened, sameFile) {
 		return nil, errors.New("its definition overrides its backing chain")

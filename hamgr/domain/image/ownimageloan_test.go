@@ -1,0 +1,467 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+func (g *returnedGuest) left() leftGuest {
+	return leftGuest{T: g.t, h: g.host, domain: g.Domain, uuid: g.note.UUID, path: g.own.Path}
+}
+
+// offOnItsOverlay returns a guest that is off, and whose definition has the set-aside name below its overlay.
+func offOnItsOverlay(t *testing.T) *returnedGuest {
+	g := newReturnedGuest(t)
+	text, tree, err := g.host.ReadDefinition(t.Context(), "mover")
+	must(t, err)
+	SetSource(tree.Devices("disk")[0], Image{Path: g.note.Overlay, Format: "qcow2"}, Image{Path: g.own.Aside, Format: "raw", Inode: 1})
+	must(t, errors.Join(g.Destroy(), g.host.Redefine(t.Context(), "mover", text, tree.String())))
+	return g
+}
+
+func (g *returnedGuest) lend() *Loan {
+	loan, err := LendFor(g.t.Context(), g.host, "mover")
+	must(g.t, err)
+	return loan
+}
+
+// startOnLoan starts the guest as hamgr does, so that libvirt knows the image by the owner's name.
+func startOnLoan(t *testing.T) *returnedGuest {
+	g := offOnItsOverlay(t)
+	loan := g.lend()
+	must(t, g.Create())
+	loan.End(t.Context())
+	return g
+}
+
+func (g *returnedGuest) wantBase(want string) {
+	g.t.Helper()
+	if got := SourceName(sourcesOf(g.inspectDefinition())[1]); got != want {
+		g.t.Errorf("got %s below the overlay, want %s", got, want)
+	}
+}
+
+func TestNameIsLentOnlyWhileQEMUStarts(t *testing.T) {
+	g := offOnItsOverlay(t)
+	first, second := g.lend(), g.lend()
+	g.wantBase(g.own.Path)
+	first.End(t.Context())
+	if taken := g.left().tidy(true); len(taken) > 0 {
+		t.Errorf("got %+v, want the lent name not to count as taken", taken)
+	}
+	g.left().wantFiles("mover.img")
+	g.left().wantCheck(storageid.Present)
+	must(t, errors.Join(CheckBasesOf(t.Context(), g.host, "mover"), g.own.CheckNameFree(t.Context(), g.note.UUID)))
+	if _, _, exists := g.own.Usage(t.Context()); !exists || g.own.Location() != g.own.Path {
+		t.Errorf("got the location %s, want an image that exists under the owner's name", g.own.Location())
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if AwaitSetAside(ctx, g.own.Aside); ctx.Err() == nil {
+		t.Error("a reader has not waited for the start")
+	}
+	second.End(ctx)
+	g.left().wantAside()
+	g.wantBase(g.own.Path)
+	if o := g.left().own(); o.Stamp != g.own.Stamp {
+		t.Errorf("got %+v, want the stamp on which a replica relies", o)
+	}
+
+	resolved, err := Resolved(t.Context(), g.host, g.inspectDefinition())
+	if got := referencedPaths(resolved); !slices.Contains(got, g.own.Aside) || slices.Contains(got, g.own.Path) || err != nil {
+		t.Errorf("got %q and %v, want the name that the image has", got, err)
+	}
+}
+
+func TestImageIsFoundWhileItsNameChanges(t *testing.T) {
+	g := offOnItsOverlay(t)
+	loan := g.lend()
+	data, err := AtEitherName(t.Context(), g.own, func(path string) ([]byte, error) {
+		if path == g.own.Name {
+			loan.End(t.Context())
+		}
+		return os.ReadFile(path)
+	})
+	if string(data) != "data" || err != nil {
+		t.Errorf("got %q and %v, want the image", data, err)
+	}
+}
+
+func TestCrashWhileANameIsLent(t *testing.T) {
+	crash := func(t *testing.T) *returnedGuest {
+		g := offOnItsOverlay(t)
+		g.lend()
+		loans.add(g.own.Aside, -1)
+		return g
+	}
+	t.Run("the image is set aside again", func(t *testing.T) {
+		g := crash(t)
+		g.left().tidy(false)
+		g.left().wantAside()
+		must(t, CheckBasesOf(t.Context(), g.host, "mover"))
+	})
+	t.Run("the guest starts again", func(t *testing.T) {
+		g := crash(t)
+		g.lend().End(t.Context())
+		g.left().wantAside()
+	})
+	t.Run("a partly merged image is not booted", func(t *testing.T) {
+		g := crash(t)
+		must(t, g.left().beginMerge())
+		g.define(g.own.Path, "raw")
+		wantError(t, g.left().reclaim(), "a merge into it is unfinished")
+		g.left().tidy(true)
+		g.left().wantFiles("mover.img.hamgr-base")
+	})
+	t.Run("a start from the image could not be recorded", func(t *testing.T) {
+		g := crash(t)
+		g.define(g.own.Path, "raw")
+		g.left().tidy(true)
+		g.left().wantFiles("mover.img")
+	})
+}
+
+func TestGuestStartsEvenIfNoNameCanBeLent(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*returnedGuest)
+		files  []string
+	}{
+		"a backup has been restored there": {func(g *returnedGuest) { g.left().restoreBackup() }, []string{"mover.img", "mover.img.hamgr-base"}},
+		"the image is being repaired":      {func(g *returnedGuest) { g.changeOwn(func(o *Own) { o.Repairing = true }) }, []string{"mover.img.hamgr-base"}},
+		"the owner's link is gone":         {func(g *returnedGuest) { g.changeOwn(func(o *Own) { o.Path += ".link" }) }, []string{"mover.img.hamgr-base"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := offOnItsOverlay(t)
+			g.lend().End(t.Context())
+			c.change(g)
+			defer g.lend().End(t.Context())
+			g.wantBase(g.own.Aside)
+			g.left().wantFiles(c.files...)
+			g.left().wantData(g.own.Aside, "data")
+		})
+	}
+}
+
+func TestSavedMemoryKeepsTheSetAsideName(t *testing.T) {
+	g := offOnItsOverlay(t)
+	must(t, errors.Join(g.Create(), g.ManagedSave(0)))
+	defer func() { must(t, g.ManagedSaveRemove(0)) }()
+	defer g.lend().End(t.Context())
+	g.left().wantAside()
+}
+
+func TestNameIsLentToACopyOfTheImage(t *testing.T) {
+	g := offOnItsOverlay(t)
+	must(t, errors.Join(os.Rename(writeImage(t, g.own.Path+".new"), g.own.Aside), os.Chtimes(g.own.Aside, time.Time{}, time.Unix(0, g.own.Version.Modified))))
+	loan := g.lend()
+	g.left().wantCheck(storageid.Present)
+	g.left().wantFiles("mover.img")
+	loan.End(t.Context())
+	g.left().wantAside()
+}
+
+func TestOnlyTheImageBelowAnOverlayGetsItsName(t *testing.T) {
+	g := offOnItsOverlay(t)
+	older := g.own
+	older.Aside, older.Retired = writeImage(t, g.own.Aside+"-2"), true
+	must(t, ownFile(g.host, g.note.UUID).Store(OwnRecord{Images: []Own{older, g.own}}))
+	_, tree, err := g.host.ReadDefinition(t.Context(), "mover")
+	must(t, err)
+	UseOwnersNames(g.host, tree)
+	if bases := basesIn(g.host, tree); len(bases) != 1 || bases[0].Aside != g.own.Aside || nameOf(bases[0].source) != g.own.Path {
+		t.Errorf("got %+v, want only %s, under the owner's name", bases, g.own.Aside)
+	}
+
+	to := destination{taken: map[string]bool{}}
+	if to.reserveBases(g.host, g.inspectDefinition()); !to.taken[g.own.Path] {
+		t.Error("a moved disk could take the name of the image below it")
+	}
+
+	setPath(tree.FindElement("devices/disk/source"), "/vms/clone.qcow2", false)
+	if bases := basesIn(g.host, tree); len(bases) > 0 {
+		t.Errorf("got %+v below a file of the owner, want nothing", bases)
+	}
+}
+
+func TestImageHasItsNameFromTheStartOfAMerge(t *testing.T) {
+	for failing, merged := range map[string]bool{"": true, "pivot": false} {
+		t.Run(failing, func(t *testing.T) {
+			g := startOnLoan(t)
+			q := newMergingQEMU(t, g.host, g.Domain, g.note.Overlay, g.own.Path)
+			q.onStep = func(step string) error {
+				g.left().tidy(true)
+				if g.left().wantFiles("mover.img"); step == failing {
+					return errStepFailed
+				}
+				return nil
+			}
+			if err := g.runReturn(t.Context(), 0); (err == nil) != merged {
+				t.Errorf("got %v, want a merge: %t", err, merged)
+			}
+			g.wantDisk(merged)
+			g.left().wantFiles(map[bool]string{true: "mover.img", false: "mover.img.hamgr-base"}[merged])
+		})
+	}
+}
+
+func TestNothingIsMergedWhileAnotherFileHasTheName(t *testing.T) {
+	for name, start := range map[string]func(*testing.T) *returnedGuest{"lent": startOnLoan, "not lent": newReturnedGuest} {
+		t.Run(name, func(t *testing.T) {
+			g := start(t)
+			g.withQEMU()
+			g.left().restoreBackup()
+			wantError(t, g.runReturn(t.Context(), 0), errNameTaken.Error())
+			g.wantUntouchedImage()
+			g.left().wantData(g.own.Path, "backup")
+			if taken := g.left().tidy(true); len(taken) != 1 {
+				t.Errorf("got %+v, want the name to be reported", taken)
+			}
+		})
+	}
+}
+
+// virsh start opens whatever has the owner's name.
+func TestGuestOnTopOfAnotherImageIsNotReplicated(t *testing.T) {
+	g := startOnLoan(t)
+	g.left().restoreBackup()
+	i, disks := g.inspect(), []Disk{{Target: "vda", Image: Image{Path: g.note.Overlay}}}
+	i.PID = os.Getpid()
+	must(t, SettleBases(t.Context(), g.host, i, disks))
+	f, err := os.Open(g.own.Path)
+	must(t, err)
+	defer f.Close()
+	wantError(t, SettleBases(t.Context(), g.host, i, disks), "runs on top of another image")
+}
+
+func TestStoppedGuestIsMergedAfterItsProtection(t *testing.T) {
+	allowStandIns(t)
+	g := offOnItsOverlay(t)
+	replaceForTest(t, &queryBase, func(context.Context, guestHost, string, string) (baseState, error) {
+		g.left().wantFiles("mover.img")
+		return baseState{}, errStepFailed
+	})
+	wantError(t, MergeIntoOwn(t.Context(), g.host, "mover", g.note.UUID, func() {}), errStepFailed.Error())
+	g.left().wantAside()
+}
+
+// The guest was started by an earlier release, or its name could not be lent.
+func TestImageKeepsTheNameThatItsQEMUKnows(t *testing.T) {
+	g := newReturnedGuest(t)
+	g.withQEMU()
+	must(t, g.runReturn(t.Context(), 0))
+	g.wantDisk(true)
+	g.left().wantFiles("mover.img.hamgr-base")
+
+	must(t, errors.Join(g.Destroy(), g.Create()))
+	g.left().tidy(false)
+	g.left().wantFiles("mover.img.hamgr-base")
+
+	s, err := g.CreateSnapshotXML("<domainsnapshot/>", 0)
+	must(t, errors.Join(err, g.Destroy()))
+	g.left().tidy(false)
+	g.left().wantFiles("mover.img.hamgr-base")
+
+	must(t, errors.Join(s.Delete(0), s.Free(), g.left().reclaim()))
+	g.left().wantFiles("mover.img")
+	if got := namesIn(g.inspectDefinition())["vda"]; got != g.own.Path {
+		t.Errorf("got the disk %s, want the owner's name", got)
+	}
+	report, err := CheckNewest(t.Context(), g.host, "mover", LastRun{Host: "h1", Generation: 3}, "h1", false)
+	if report.Problem() != "" || err != nil {
+		t.Errorf("got %q and %v, want the newest image", report.Problem(), err)
+	}
+	g.left().tidy(false)
+	g.left().wantNoRecord()
+}
+
+// giveBackWithALink does what level 14 did after a merge.
+func (g leftGuest) giveBackWithALink() (link string) {
+	link = g.own().Aside
+	must(g.T, errors.Join(g.giveBack(), os.Symlink(filepath.Base(g.path), link)))
+	g.changeOwn(func(o *Own) { o.Aside = link })
+	return link
+}
+
+// libvirt puts an external snapshot into the persistent definition only if that has the running guest's name for the image.
+func TestDefinitionsAgreeOnALinkOfAnEarlierRelease(t *testing.T) {
+	g := asideFile(t)
+	link := g.giveBackWithALink()
+	g.defineWith(g.path, link)
+	must(t, g.domain.Create())
+	g.defineWith(link, g.path)
+	for _, want := range []string{link, g.path} {
+		g.tidy(false)
+		if defined, err := lookUpGuest(t.Context(), g.h, g.uuid); defined.next["vda"] != want || err != nil {
+			t.Errorf("got %+v and %v, want %s", defined, err, want)
+		}
+		_ = g.domain.Destroy()
+	}
+	g.wantData(link, "data")
+}
+
+// An external snapshot has the link's name in its header for good.
+func TestLinkOfAnEarlierReleaseOutlastsLaterMoves(t *testing.T) {
+	g := asideFile(t)
+	link := g.giveBackWithALink()
+	g.replicate(Disk{Target: "vda", Image: Image{Path: link, Format: "raw"}})
+	must(t, g.setAside())
+	g.tidy(true)
+	g.wantFiles("web.img.hamgr-base", "web.img.hamgr-base-2")
+	must(t, g.giveBack())
+	g.tidy(false)
+	g.wantData(link, "data")
+
+	must(t, os.Remove(g.path))
+	g.tidy(false)
+	g.wantNoRecord()
+}
+
+func TestLinkOfAVolumeComesBackAfterAReboot(t *testing.T) {
+	v := newLeftVolume(t)
+	must(t, v.setAside())
+	link := v.giveBackWithALink()
+	for _, restore := range []func(){func() { v.tidy(true) }, func() { must(t, v.reclaim()) }} {
+		must(t, os.Remove(link))
+		restore()
+		wantError(t, lookFor(link), "")
+	}
+}
+
+func TestPlaceholderOfAnEarlierReleaseIsRemoved(t *testing.T) {
+	for name, do := range map[string]func(leftGuest){
+		"web.img.hamgr-base": func(g leftGuest) { g.tidy(true) },
+		"web.img":            func(g leftGuest) { must(g.T, g.reclaim()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			must(t, os.Symlink(placeholderFor(g.uuid), g.path))
+			do(g)
+			g.wantFiles(name)
+			g.wantData(filepath.Dir(g.path)+"/"+name, "data")
+		})
+	}
+}
+
+func TestAppArmorAllowsTheSetAsideName(t *testing.T) {
+	g, dir := offOnItsOverlay(t), t.TempDir()
+	replaceForTest(t, &appArmorProfiles, dir)
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	profile := dir + "/libvirt-" + g.note.UUID
+	must(t, errors.Join(os.WriteFile(dir+"/apparmor_parser", []byte("#!/bin/sh\ncp \"$2\" \"$2.loaded\"\n"), 0o700),
+		os.WriteFile(profile, []byte("profile g {\n  #include <files>\n}\n"), 0o600)))
+	for range 2 {
+		g.lend().End(t.Context())
+		g.left().wantData(profile+".loaded", "profile g {\n  #include <files>\n  \""+g.own.Aside+"\" rk,\n}\n")
+	}
+
+	must(t, allowReadsInAppArmor(t.Context(), g.note.UUID, g.own.Aside, `a" rw, "/**`))
+	if rules, _ := os.ReadFile(profile); !strings.Contains(string(rules), `/a? rw, ?/??" rk,`) {
+		t.Errorf("got %s, want a name that stays text", rules)
+	}
+
+	makeUnreadable(t, profile)
+	g.lend().End(t.Context())
+	g.left().wantFiles("mover.img") // A failover would need the rule.
+}
+
+func TestReturnedGuestHasItsOwnersSettings(t *testing.T) {
+	const label = `<seclabel model="dac" relabel="no"/>`
+	for name, c := range map[string]struct{ owners, edit, want string }{
+		"the defaults":      {``, ``, ``},
+		"its own":           {` cache="writeback" io="threads" discard="ignore" copy_on_read="on"`, ``, ` cache="writeback" io="threads" discard="ignore" copy_on_read="on"`},
+		"write-through":     {` cache="writethrough"`, ``, ` cache="writethrough"`},
+		"edited while away": {` cache="none"`, `unsafe`, ` cache="unsafe"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := func(driver, source string) guestxml.Tree {
+				tree, err := guestxml.ReadTree(`<domain><devices><disk type="volume"><driver name="qemu" type="raw"` + driver + `/>` + source +
+					`<target dev="vda"/></disk></devices></domain>`)
+				must(t, err)
+				return tree
+			}
+			source := `<source startupPolicy="optional" pool="vms" volume="web">` + label + `</source>`
+			tree, o := disk(c.owners, source), Own{Target: "vda", Path: "/vms/web", Source: "vms/web"}
+			o.recordSettings(t.Context(), tree)
+
+			SetSource(diskIn(tree, "vda"), Image{Path: t.TempDir() + "/" + storage.OwnOverlayName("vda"), Format: "qcow2"}, Image{Path: o.Path, Format: "raw"})
+			o.recordSettings(t.Context(), tree)
+			base := definedBase{o, tree.FindElement("//backingStore/source")}
+			base.useOwnersName()
+			if got := guestxml.Text(diskIn(tree, "vda")); strings.Contains(got, "unmap") || strings.Contains(got, "startupPolicy") || !strings.Contains(got, label) {
+				t.Errorf("got %s, want an overlay with the owner's setting for discards, and an image with its label", got)
+			}
+			if c.edit != "" {
+				tree.FindElement("//driver").CreateAttr("cache", c.edit)
+			}
+
+			o.attach(diskIn(tree, "vda"), o.nameInUse(), "raw")
+			got, err := tree.Domain()
+			want, unparsed := disk(c.want, source).Domain()
+			must(t, errors.Join(err, unparsed))
+			if got, want := guestxml.Text(guestxml.Build("d", got)), guestxml.Text(guestxml.Build("d", want)); got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
+		})
+	}
+}
+
+func TestLentImageIsAVolumeOnlyIfLibvirtFindsIt(t *testing.T) {
+	g := offOnItsOverlay(t)
+	g.changeOwn(func(o *Own) { o.Source = "vms/mover.img" })
+	g.lend().End(t.Context())
+	g.wantBase(g.own.Path)
+
+	startPool(t, g.host, `<pool type='dir'><name>vms</name><target><path>`+filepath.Dir(g.own.Path)+`</path></target></pool>`)
+	must(t, withPool(t.Context(), g.host, "vms", func(p storagePool) error {
+		v, err := p.StorageVolCreateXML(`<volume><name>mover.img</name><capacity>1</capacity></volume>`, 0)
+		t.Cleanup(func() { must(t, errors.Join(v.Delete(libvirt.STORAGE_VOL_DELETE_NORMAL), v.Free())) })
+		return err
+	}))
+	for since, want := range map[uint32]string{1 << 31: g.own.Path, 0: "vms/mover.img"} {
+		replaceForTest(t, &keepsVolumesSince, since)
+		g.lend().End(t.Context())
+		g.wantBase(want)
+		g.left().wantAside()
+	}
+}
+
+func TestReturnedImageHasItsOwnerAgain(t *testing.T) {
+	check.NeedRoot(t)
+	for name, inUse := range map[string]bool{"the guest is off": false, "libvirt restores it at the guest's stop": true} {
+		t.Run(name, func(t *testing.T) {
+			g := leftFile(t)
+			must(t, errors.Join(unix.Setxattr(g.path, ownerAttribute, []byte("+0:+34"), 0), RecordSettings(t.Context(), g.h, "mover", g.uuid)))
+			must(t, errors.Join(g.setAside(), os.Chown(g.own().Aside, 64055, 64055), unix.Setxattr(g.own().Aside, ownerAttribute, []byte("+64055:+64055"), 0)))
+			f, err := os.Open(g.own().Aside)
+			must(t, err)
+			defer f.Close()
+			if inUse {
+				must(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}))
+			}
+			must(t, g.giveBack())
+
+			var st unix.Stat_t
+			remembered := make([]byte, 6)
+			_, err = unix.Getxattr(g.path, ownerAttribute, remembered)
+			must(t, errors.Join(err, unix.Stat(g.path, &st)))
+			if string(remembered) != "+0:+34" || (st.Gid == 34) == inUse || !strings.Contains(g.own().Settings, "<driver") {
+				t.Errorf("got the owner %d:%d, %q for libvirt and the settings %q, want the owner's", st.Uid, st.Gid, remembered, g.own().Settings)
+			}
+		})
+	}
+}
