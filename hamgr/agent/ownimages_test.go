@@ -175,7 +175,7 @@ func TestImageThatAMergeMustNotOverwriteIsNoBase(t *testing.T) {
 func TestRestoreOverTheNameIsReported(t *testing.T) {
 	l := newLeftImage(t)
 	l.wantAside(true)
-	l.must(errors.Join(os.Remove(l.path), os.WriteFile(l.path, []byte("backup"), 0o600)))
+	l.must(os.WriteFile(l.path, []byte("backup"), 0o600))
 	l.wantAside(false)
 	if !strings.Contains(l.problem, "has no effect") {
 		t.Errorf("got the problem %q, want the restore to be reported", l.problem)

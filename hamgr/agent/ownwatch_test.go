@@ -63,7 +63,7 @@ func (l *leftImage) addOverlay() string {
 }
 
 func (l *leftImage) restoreOverTheName() {
-	l.must(errors.Join(os.Remove(l.path), os.WriteFile(l.path, []byte("backup"), 0o600)))
+	l.must(os.WriteFile(l.path, []byte("backup"), 0o600))
 }
 
 func TestOwnImagesAreCheckedRegularlyAndWhenTheirGuestSettles(t *testing.T) {
