@@ -21,7 +21,7 @@ func (c *cluster) downgrade(ctx context.Context, g *guest, role string) error {
 	if err := c.evacuate(ctx, host); err != nil {
 		return err
 	}
-	for _, g := range c.guests { // The older release makes raw replicas, which then stay in use.
+	for _, g := range c.guests { // The older release leaves links and second names, which the checks of own images reject.
 		maps.DeleteFunc(g.copies.own, func(_ string, own ownImage) bool { return own.host == host })
 	}
 	err = inOrder(
