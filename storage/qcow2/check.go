@@ -30,8 +30,14 @@ const (
 )
 
 // IsDirty reports whether a qcow2 image has stale reference counts, because they are lazy and the image is open for writing,
-// or was not closed. It returns false for other formats.
-func IsDirty(image io.ReaderAt) (bool, error) { return hasFeature(image, dirtyFeature) }
+// or was not closed. It returns false for other formats, and for an image that is marked as corrupt, which QEMU refuses to
+// repair. Check reports that one.
+func IsDirty(image io.ReaderAt) (bool, error) {
+	if marked, err := hasFeature(image, markedCorrupt); marked || err != nil {
+		return false, err
+	}
+	return hasFeature(image, dirtyFeature)
+}
 
 // Check returns ErrCorrupt if qemu-img check would report errors in a closed image whose file has the given size. Leaked
 // clusters only waste space, and are accepted. So is an image with a version or a feature that this package does not know.

@@ -230,6 +230,24 @@ func TestRealImageWithWrongCountsIsNoBase(t *testing.T) {
 	must(t, ExamineOwn(t.Context(), g.h, g.uuid))
 }
 
+// QEMU marks an image as corrupt when a write is about to land on its tables. It then neither closes nor repairs it.
+func TestRealImageThatIsDirtyAndMarkedCorruptIsDamaged(t *testing.T) {
+	bothWays(t, "below an overlay", func(t *testing.T, below bool) {
+		g := newCrashingGuest(t, qemuimg.Kinds["lazy"])
+		g.boot()
+		g.write(1, "0", "4M")
+		g.kill()
+		qemuimg.Run(t, g.dir, `printf '\3' | dd of=disk.qcow2 bs=1 seek=79 conv=notrunc`)
+		must(t, g.setAside())
+		if below {
+			g.putOverlay()
+		}
+
+		wantError(t, ExamineOwn(t.Context(), g.h, g.uuid), "is damaged")
+		wantError(t, g.own().Damaged(), "marked it as corrupt")
+	})
+}
+
 func TestRealRepairSurvivesFailures(t *testing.T) {
 	g := newCrashingGuest(t, qemuimg.Kinds["lazy"])
 	g.crashAndLeave()
