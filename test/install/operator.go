@@ -127,7 +127,7 @@ func resident(n int) testbed.Ordered {
 	name := fmt.Sprint("r", n)
 	return testbed.Ordered{Guest: image.Guest{
 		Name: name, Echo: true, MemoryMiB: image.EchoMiB,
-		MAC: fmt.Sprintf("52:54:00:78:02:%02x", n), IP: fmt.Sprintf("10.78.0.%d/24", 160+n),
+		MAC: fmt.Sprintf("52:54:00:78:02:%02x", 160+n), IP: fmt.Sprintf("10.78.0.%d/24", 160+n),
 		Disks: []image.Disk{{File: "/var/lib/libvirt/images/" + name + "-own.qcow2", Format: "qcow2", SizeMiB: 8}},
 	}}
 }
