@@ -185,7 +185,7 @@ func (e *ownEdit) moveAside(ctx context.Context, o *Own) error {
 			return err
 		}
 		if !entry.exists && o.asideName(n) != o.Link {
-			o.Aside = o.asideName(n)
+			e.assignAside(o, o.asideName(n))
 			break
 		}
 	}
@@ -197,6 +197,17 @@ func (e *ownEdit) moveAside(ctx context.Context, o *Own) error {
 	err := o.rename(ctx, o.Name, o.Aside)
 	o.Renamed = versionOfFile(ctx, o.Aside).Changed
 	return err
+}
+
+// assignAside gives an image a set-aside name that no other file has. An earlier image of that name has been deleted or
+// renamed, so it is forgotten. Its record would otherwise be applied to this one.
+func (e *ownEdit) assignAside(o *Own, aside string) {
+	for i := range e.Images {
+		if earlier := &e.Images[i]; earlier != o && earlier.Aside == aside {
+			earlier.IsAside, earlier.Aside, earlier.Retired = false, "", true
+		}
+	}
+	o.Aside = aside
 }
 
 // versionOfFile returns the zero value for a device, and after an error.

@@ -391,3 +391,33 @@ func TestUsageOfSetAsideImages(t *testing.T) {
 		}
 	}
 }
+
+// A rollback gives a set-aside image a dated name, and its owner may delete it. The disk's next image then gets the same
+// set-aside name.
+func TestSetAsideNameBelongsToOneImage(t *testing.T) {
+	for name, leave := range map[string]func(leftGuest) error{
+		"this host renames it": leftGuest.setAside,
+		"another host renames it": func(g leftGuest) error {
+			g.changeOwn(func(o *Own) { o.Shared = true })
+			must(g.T, os.Rename(g.path, g.path+".hamgr-base"))
+			return errors.Join(FollowRenames(g.Context(), g.h, g.uuid, func(bool) bool { return false }), g.setAside())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			must(t, os.Rename(g.own().Aside, datedName(g.path, time.Now())))
+			g.runFromNewFile()
+			g.replicate(Disk{Target: "vda", Image: Image{Path: g.path, Format: "raw"}})
+			g.tidy(true)
+			must(t, errors.Join(g.domain.Destroy(), leave(g)))
+
+			overlay := filepath.Join(filepath.Dir(g.overlay()), storage.OwnOverlayName("vda"))
+			writeQcow2(t, overlay, g.own().Aside)
+			g.replicate(Disk{Target: "vda", Image: Image{Path: overlay, Format: "qcow2"}})
+			g.wantCheck(storageid.Present)
+			if images := recordedImages(t, g.h, g.uuid); len(images) != 1 {
+				t.Errorf("got %+v, want only the image that exists", images)
+			}
+		})
+	}
+}

@@ -80,7 +80,7 @@ func (e *ownEdit) followRename(ctx context.Context, o *Own, needed func(inUse bo
 	if err != nil || aside == "" {
 		return err
 	}
-	o.Aside = aside
+	e.assignAside(o, aside)
 	if err := e.save(); err != nil {
 		return err
 	}
