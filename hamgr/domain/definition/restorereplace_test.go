@@ -10,6 +10,8 @@ import (
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -108,4 +110,23 @@ func TestImageOfAnotherGuestKeepsItsName(t *testing.T) {
 	if !strings.Contains(b.definition(), b.restored["vdb"]) || len(b.rollback.Warnings) == 0 {
 		t.Errorf("got %s and the warnings %q, want a new name for vdb", b.definition(), b.rollback.Warnings)
 	}
+}
+
+func TestRollbackLeavesTheTemplateOfASetAsideImage(t *testing.T) {
+	b := newReplaceBed(t)
+	clone := image.Own{Target: "vda", Path: b.dir + "/clone", Aside: b.dir + "/clone.hamgr-base", IsAside: true, Format: "qcow2"}
+	header := qcow2.Header{ClusterBits: 16, Size: 1 << 20, BackingFile: b.own["vdb"], BackingFormat: "raw"}
+	check.Must(t, os.WriteFile(clone.Aside, header.Bytes(), 0o600))
+	b.recordOwn("clone", clone)
+
+	_, err := b.rollback.Install(t.Context(), b.restored)
+	check.Must(t, err)
+	b.wantFile(b.own["vda"], "Monday")
+	b.wantFile(b.own["vdb"], "Friday")
+}
+
+// recordOwn stores the record of a guest that has one own image.
+func (b *restoreBed) recordOwn(uuid string, o image.Own) {
+	file := durable.Record[image.OwnRecord](filepath.Join(b.host.Images.Own, "own", uuid))
+	check.Must(b, file.Store(image.OwnRecord{Images: []image.Own{o}}))
 }

@@ -162,6 +162,7 @@ func datedName(path string, at time.Time) string {
 }
 
 // usedByOthers reports whether a domain other than the given guest has an image as a disk or as a backing file.
+// The backing files of set-aside images count too.
 func usedByOthers(ctx context.Context, h *virt.Host, uuid, path string) (bool, error) {
 	op := "find the users of " + path
 	all, err := virt.Bounded(ctx, op, func() (definitions, error) { return listDefinitions(ctx, h, "") })
@@ -173,7 +174,9 @@ func usedByOthers(ctx context.Context, h *virt.Host, uuid, path string) (bool, e
 	})
 	return storageid.Once(ctx, storageid.WorkPatience, op, func() (bool, error) {
 		paths := referencedPaths(others...)
-		backing, err := backingChains(paths)
+		left, recordErr := ownWithBacking(h)
+		backing, err := backingChains(append(left, paths...))
+		err = errors.Join(recordErr, err)
 		used := withLinkTargets(append(paths, backing...))
 		return slices.ContainsFunc(withLinkTargets([]string{path}), func(p string) bool { return anyWithin(used, p) }), err
 	})
