@@ -11,6 +11,7 @@ import (
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -42,9 +43,13 @@ func cleanDefinition(ctx context.Context, h *virt.Host, name string) error {
 	return h.Redefine(ctx, name, old, t.String())
 }
 
-// cleanSnapshots removes hamgr's additions from a domain's snapshots.
+// cleanSnapshots removes hamgr's additions from a domain's snapshots. Those of a guest on an overlay also get the name that
+// the image below it really has, because a revert would stop the guest and then not find that image.
 func cleanSnapshots(ctx context.Context, h *virt.Host, name string) error {
-	return editSnapshots(ctx, h, name, cleanSnapshot)
+	return editSnapshots(ctx, h, name, func(snapshot *etree.Element) bool {
+		renamed := image.UseSetAsideNames(h, guestxml.Tree{Element: snapshot.SelectElement("domain").NotNil()})
+		return cleanSnapshot(snapshot) || renamed
+	})
 }
 
 // cleanSnapshot keeps the kind of memory that the guest was running with, because libvirt refuses to change that.

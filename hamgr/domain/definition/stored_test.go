@@ -11,7 +11,9 @@ import (
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -93,6 +95,27 @@ func TestStoredDefinitionsAreCleaned(t *testing.T) {
 	awaitClean("a new definition is clean")
 	if got := strings.Count(b.snapshots(), "<domainsnapshot>"); got != 2 {
 		t.Errorf("got %d snapshots, want 2", got)
+	}
+}
+
+// A revert stops the guest and starts another QEMU, to which nobody lends the owner's name.
+func TestSnapshotOfAnOverlayNamesTheSetAsideImage(t *testing.T) {
+	b := newRestoreBed(t)
+	b.host.Images.Own = filepath.Join(b.dir, "disks")
+	o := image.Own{Target: "vda", Path: b.dir + "/web", Name: b.dir + "/web", Aside: b.dir + "/web.hamgr-base", IsAside: true}
+	b.recordOwn(b.from.UUID, o)
+	overlay := filepath.Join(b.host.Images.Own, "web", "2", storage.OwnOverlayName("vda"))
+	for name, source := range map[string]string{
+		"image":   o.Path + "'/>",
+		"overlay": overlay + "'/><backingStore type='file'><format type='raw'/><source file='" + o.Path + "'/></backingStore>",
+	} {
+		b.snapshot("<name>" + name + "</name><state>shutoff</state><creationTime>1</creationTime>" +
+			strings.Replace(b.from.XML, "/srv/old.raw'/>", source, 1))
+	}
+
+	check.Must(t, cleanSnapshots(t.Context(), b.host, b.from.Name))
+	if got := b.snapshots(); strings.Count(got, o.Aside+"'") != 1 || strings.Count(got, o.Path+"'") != 1 {
+		t.Errorf("got %s, want the set-aside name below the overlay, and nowhere else", got)
 	}
 }
 

@@ -180,6 +180,15 @@ func UseOwnersNames(h *virt.Host, t guestxml.Tree) {
 	}
 }
 
+// UseSetAsideNames prepares a definition that libvirt starts without a loan, and reports whether it has changed t.
+func UseSetAsideNames(h *virt.Host, t guestxml.Tree) (changed bool) {
+	for _, b := range basesIn(h, t) {
+		changed = changed || nameOf(b.source) != b.Aside
+		setPath(b.source, b.Aside, b.Block)
+	}
+	return changed
+}
+
 // definedBase is a set-aside image that a definition has as a backing file.
 type definedBase struct {
 	Own
