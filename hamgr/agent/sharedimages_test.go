@@ -130,6 +130,11 @@ func TestPrimarySetsASharedImageAsideForAHostThatIsDown(t *testing.T) {
 		"it has a clone here":    {(*sharedImage).addClone, false},
 		"it has a clone on h3":   {func(s *sharedImage) { s.used["h3"] = true }, false},
 		"h2 lacks the share":     {func(s *sharedImage) { s.h2.Libvirt.Images.Shared = nil }, false},
+		"it was downgraded": {func(s *sharedImage) {
+			older := s.managers.State().Nodes["h1"]
+			older.RunID = "older/14"
+			s.managers.Do("", core.Command{Kind: core.RegisterNode, Node: &older})
+		}, false},
 		"another file has its name": {func(s *sharedImage) {
 			s.must(errors.Join(os.Rename(s.path, s.path+".old"), os.WriteFile(s.path, nil, 0o600)))
 		}, false},

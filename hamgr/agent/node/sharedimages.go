@@ -111,7 +111,8 @@ func (n *Node) setAsideFor(ctx context.Context, p core.Protection, host string, 
 		s := n.Cluster.State()
 		now := s.Protections[p.Domain]
 		involved := slices.Contains([]string{now.Primary, now.Backup, now.Seed.Host, now.Transfer.Host}, host)
-		return now.Generation == p.Generation && now.Primary == n.Name && !involved && hasSettled(now, host) && n.Leased(s)
+		follows := s.Level() >= core.OwnImagesLevel // A downgraded host would take the renamed image for a deleted one.
+		return now.Generation == p.Generation && now.Primary == n.Name && !involved && follows && hasSettled(now, host) && n.Leased(s)
 	}
 	if !holds() {
 		return nil
