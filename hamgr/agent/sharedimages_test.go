@@ -151,6 +151,23 @@ func TestPrimarySetsASharedImageAsideForAHostThatIsDown(t *testing.T) {
 	}
 }
 
+// Most guests on a share never leave their image, and each host that they have run on has a record of it.
+func TestNoHostIsAskedAboutTheImageThatAGuestRunsFrom(t *testing.T) {
+	s := newSharedImage(t)
+	s.define(fileDisk(s.path))
+	s.h2.Host = func(of core.Node) hosts.Host {
+		t.Errorf("%s was asked to examine all of its guests", of.Name)
+		return s.host(of)
+	}
+	s.must(s.h2.SetAsideForOthers(t.Context(), s.managers.Guest("web1")))
+
+	s.edit(func(p *core.Protection) {
+		p.ImageHosts = append(p.ImageHosts, core.ImageHost{Name: "h2", Shared: p.ImageHosts[0].Shared})
+	})
+	s.h2.Libvirt.Close() // With a record of its own, the primary needs no libvirt either.
+	s.must(s.h2.SetAsideForOthers(t.Context(), s.managers.Guest("web1")))
+}
+
 func removal(host string) core.Command {
 	return core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: host}, HostDown: true}
 }

@@ -95,8 +95,12 @@ func (n *Node) ReportOwn(ctx context.Context, name, uuid string) error {
 
 // SetAsideForOthers renames the shared images that a guest of this host has left on hosts that are down or removed.
 func (n *Node) SetAsideForOthers(ctx context.Context, p core.Protection) (err error) {
+	here, _ := p.ImageHost(n.Name)
 	for _, host := range p.ImageHosts {
 		for _, shared := range host.Shared {
+			if slices.Contains(here.Shared, shared) { // SetAside looks after it.
+				continue
+			}
 			if failure := n.setAsideFor(ctx, p, host.Name, shared); failure != nil {
 				err = errors.Join(err, fmt.Errorf("set aside %s for %s: %w", shared.Path, host.Name, failure))
 			}
@@ -121,15 +125,15 @@ func (n *Node) setAsideFor(ctx context.Context, p core.Protection, host string, 
 	if !inPlace {
 		return nil
 	}
+	if path, err := n.diskOf(ctx, p.Domain, p.UUID, o.Target); err != nil || !n.Libvirt.Images.Owns(path) {
+		return err
+	}
 	if owner, member := n.Cluster.State().Nodes[host]; member {
 		if _, err := n.usedOn(ctx, owner, p.UUID, o); err == nil {
 			return nil
 		}
 	}
 
-	if path, err := n.diskOf(ctx, p.Domain, p.UUID, o.Target); err != nil || !n.Libvirt.Images.Owns(path) {
-		return err
-	}
 	if used, err := image.InUse(ctx, n.Libvirt, []string{o.Path}, ""); used || err != nil {
 		return err
 	}
