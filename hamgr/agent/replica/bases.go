@@ -162,6 +162,10 @@ func (r *replica) namesBase(err error, base storage.Base) bool {
 	mentions := func(i image.Image) bool { return strings.Contains(err.Error(), i.Path) }
 	top := image.Image{Path: base.File, Format: base.Format}
 	chain, _ := image.WithTemplates(r.ctx, top) // If that fails, only the base itself is known.
+	// A standby opens the base by its owner's name.
+	if o, found, _ := image.OwnAt(r.node.Libvirt, r.hello.UUID, base.File); found {
+		chain = append(chain, image.Image{Path: o.Path})
+	}
 	return mentions(top) || slices.ContainsFunc(chain, mentions)
 }
 

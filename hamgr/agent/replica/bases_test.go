@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -168,11 +169,12 @@ func TestBaseThatQEMUCannotOpenIsLeft(t *testing.T) {
 	for text, want := range map[string]string{
 		"Could not open '%[1]s': Permission denied": "vda.raw",
 		"Could not open '%[2]s': Permission denied": "vda.raw",
-		"no memory%.0s%.0s":                         "vda.own.qcow2",
+		"Could not open '%[3]s': Permission denied": "vda.raw",
+		"no memory%.0s%.0s%.0s":                     "vda.own.qcow2",
 	} {
 		c := newOwnSite(t)
 		r := c.openSession("b", vda(64, 1), c.move.Moment())
-		r.noteRefusedBases(fmt.Errorf(text, c.aside, c.template))
+		r.noteRefusedBases(fmt.Errorf(text, c.aside, c.template, strings.TrimSuffix(c.aside, ".hamgr-base")))
 		c.endSession(r)
 		if r = c.openSession("c", vda(64, 1), c.move.Moment()); filepath.Base(r.disks.Path(0)) != want {
 			t.Errorf("after %q: got %s, want %s", text, r.disks.Path(0), want)
