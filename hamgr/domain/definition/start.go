@@ -32,7 +32,7 @@ func Start(ctx context.Context, h *virt.Host, xml string) error {
 
 // ColdBoot boots a defined domain. It does not resume from saved memory (virsh managedsave), which would be outdated.
 func ColdBoot(ctx context.Context, h *virt.Host, name string) error {
-	return whileLent(ctx, h, name, func() error {
+	return whileLent(ctx, h, name, image.LendFor, func() error {
 		return h.StartDomain(ctx, name, libvirt.DOMAIN_START_FORCE_BOOT, func(d *libvirt.Domain) error {
 			return PreserveSavedMemory(h, d)
 		})
@@ -41,8 +41,11 @@ func ColdBoot(ctx context.Context, h *virt.Host, name string) error {
 
 // whileLent calls start while the images below a guest's overlays have their names. It does not wait for them to be set aside
 // again, because the guest is booting, and its caller has yet to connect it.
-func whileLent(ctx context.Context, h *virt.Host, name string, start func() error) error {
-	loan, err := image.LendFor(ctx, h, name)
+func whileLent(
+	ctx context.Context, h *virt.Host, name string,
+	lend func(context.Context, *virt.Host, string) (*image.Loan, error), start func() error,
+) error {
+	loan, err := lend(ctx, h, name)
 	if err != nil {
 		return err
 	}
@@ -65,7 +68,7 @@ func StartDefined(ctx context.Context, h *virt.Host, name, newestDir string) err
 		return err
 	}
 	h.RepairTuning(ctx, name)
-	err = whileLent(ctx, h, name, func() error {
+	err = whileLent(ctx, h, name, image.LendToResume, func() error {
 		return withoutMissingMedia(ctx, h, name, func() error { return h.StartDomain(ctx, name, libvirt.DOMAIN_NONE, nil) })
 	})
 	return withSavedMemoryAdvice(ctx, h, name, err)

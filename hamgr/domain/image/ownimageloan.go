@@ -151,23 +151,52 @@ func (l *Loan) End(ctx context.Context) {
 	}
 }
 
-// LendFor is Lend for a guest that is about to be started from its persistent definition.
+// LendFor is Lend for a guest that is about to be booted from its persistent definition.
 func LendFor(ctx context.Context, h *virt.Host, name string) (*Loan, error) {
 	text, t, err := h.ReadDefinition(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	before := t.String()
-	if slices.ContainsFunc(basesIn(h, t), func(b definedBase) bool { return nameOf(b.source) == b.Aside }) {
-		if g, err := lookUpGuest(ctx, h, uuidIn(t)); err == nil && g.saved { // Its saved memory has that name too.
-			return &Loan{}, nil
-		}
-	}
 	l := Lend(ctx, h, t)
 	if t.String() != before {
 		if err := h.Redefine(ctx, name, text, t.String()); err != nil {
 			l.End(ctx)
 			return nil, err
+		}
+	}
+	return l, nil
+}
+
+// LendToResume is LendFor for a guest that may have saved memory. That contains a copy of the definition, so each image
+// must have the name that it had at the guest's last start.
+func LendToResume(ctx context.Context, h *virt.Host, name string) (*Loan, error) {
+	_, t, err := h.ReadDefinition(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	bases := basesIn(h, t)
+	if len(bases) == 0 {
+		return &Loan{}, nil
+	}
+	switch g, err := lookUpGuest(ctx, h, uuidIn(t)); {
+	case err != nil:
+		return nil, err
+	case !g.saved:
+		return LendFor(ctx, h, name)
+	}
+
+	for _, b := range bases {
+		if nameOf(b.source) == b.Aside {
+			b.source.Remove()
+		}
+	}
+	l := Lend(ctx, h, t)
+	for _, b := range basesIn(h, t) {
+		if nameOf(b.source) == b.Aside {
+			l.End(ctx)
+			return nil, fmt.Errorf("%s did not get the name %s, which its saved memory needs; move away any image that has it",
+				b.Aside, b.Path)
 		}
 	}
 	return l, nil

@@ -161,7 +161,27 @@ func TestSavedMemoryKeepsTheSetAsideName(t *testing.T) {
 	g := offOnItsOverlay(t)
 	must(t, errors.Join(g.Create(), g.ManagedSave(0)))
 	defer func() { must(t, g.ManagedSaveRemove(0)) }()
-	defer g.lend().End(t.Context())
+	loan, err := LendToResume(t.Context(), g.host, "mover")
+	must(t, err)
+	defer loan.End(t.Context())
+	g.left().wantAside()
+}
+
+// libvirt resumes a guest with the definition in its saved memory, and opens whatever has the names in that.
+func TestSavedMemoryIsNotResumedOnTopOfAnotherImage(t *testing.T) {
+	g := startOnLoan(t)
+	g.left().restoreBackup()
+	must(t, g.ManagedSave(0))
+	defer func() { must(t, g.ManagedSaveRemove(0)) }()
+	_, err := LendToResume(t.Context(), g.host, "mover")
+	wantError(t, err, "its saved memory needs")
+	g.wantBase(g.own.Path)
+
+	must(t, os.Remove(g.own.Path))
+	loan, err := LendToResume(t.Context(), g.host, "mover")
+	must(t, err)
+	g.left().wantData(g.own.Path, "data")
+	loan.End(t.Context())
 	g.left().wantAside()
 }
 
