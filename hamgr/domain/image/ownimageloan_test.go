@@ -131,8 +131,25 @@ func TestCrashWhileANameIsLent(t *testing.T) {
 	t.Run("a start from the image could not be recorded", func(t *testing.T) {
 		g := crash(t)
 		g.define(g.own.Path, "raw")
+		must(t, g.Create())
 		g.left().tidy(true)
 		g.left().wantFiles("mover.img")
+	})
+	t.Run("the guest has run from the image since", func(t *testing.T) {
+		g := crash(t)
+		g.define(g.own.Path, "raw")
+		must(t, os.WriteFile(g.own.Path, []byte("later data"), 0o600))
+		g.left().tidy(true)
+		g.left().wantFiles("mover.img")
+	})
+	t.Run("the definition from before the move is still there", func(t *testing.T) {
+		g := crash(t)
+		g.define(g.own.Path, "raw")
+		g.left().tidy(true)
+		if o := g.left().own(); !o.IsAside || o.Stamp != g.own.Stamp {
+			t.Fatalf("got %+v, want the base on which a replica relies", o)
+		}
+		g.left().wantAside()
 	})
 }
 

@@ -104,10 +104,13 @@ func (e *ownEdit) tidyInPlace(ctx context.Context, o *Own, protected bool) error
 		return err
 	}
 	if len(above) > 0 {
-		switch g, err := lookUpGuest(ctx, e.host, e.uuid); {
-		case err != nil:
+		g, err := lookUpGuest(ctx, e.host, e.uuid)
+		if err != nil {
 			return err
-		case o.Mixed || !o.Is(g.live[o.Target]) && !o.Is(g.next[o.Target]):
+		}
+		// A definition alone proves no start, because a guest with snapshots leaves its own behind.
+		started := o.Is(g.live[o.Target]) || o.Is(g.next[o.Target]) && o.Check(ctx).State == storageid.Changed
+		if o.Mixed || !started {
 			return e.takeBack(ctx, *o)
 		}
 	}
