@@ -279,6 +279,10 @@ func (e *ownEdit) lend(ctx context.Context, o *Own) (err error) {
 		}
 	}
 
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx) // A rename that was abandoned would still happen, and QEMU would miss the image.
 	if err := o.rename(ctx, o.Aside, o.Name); err != nil {
 		return err
 	}

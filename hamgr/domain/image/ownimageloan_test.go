@@ -15,6 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -172,6 +173,29 @@ func TestGuestStartsEvenIfNoNameCanBeLent(t *testing.T) {
 			g.left().wantData(g.own.Aside, "data")
 		})
 	}
+}
+
+// slowProgram installs a script, and returns a context that ends while it is running.
+func slowProgram(t *testing.T, path, script string) context.Context {
+	must(t, os.WriteFile(path, []byte("#!/bin/sh\n: >\"$0.began\"\nsleep 0.3\n"+script+"\n"), 0o700))
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		defer cancel()
+		_ = wait.Until(ctx, time.Millisecond, func() bool { return lookFor(path+".began") == nil })
+	}()
+	return ctx
+}
+
+func TestStartWaitsForARenameThatHasBegun(t *testing.T) {
+	v := newLeftVolume(t)
+	must(t, v.setAside())
+	_, tree, err := v.h.ReadDefinition(t.Context(), "mover")
+	must(t, err)
+	SetSource(diskIn(tree, "vda"), Image{Path: v.overlay(), Format: "qcow2"}, Image{Path: v.own().Aside, Format: "raw"})
+
+	defer Lend(slowProgram(t, v.bin+"/lvm", `mv -T "$2" "$3"`), v.h, tree).End(t.Context())
+	must(t, wait.Until(t.Context(), time.Millisecond, func() bool { return lookFor(v.bin+"/lvm.began") != nil || lookFor(v.path) == nil }))
+	wantError(t, lookFor(nameOf(tree.FindElement("//backingStore/source"))), "")
 }
 
 func TestSavedMemoryKeepsTheSetAsideName(t *testing.T) {
