@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hamgr/hamgr/internal/asuser"
 )
@@ -46,6 +47,9 @@ var specialInRules = regexp.MustCompile(`["\\*\[\]{}^@\n]`)
 // filesOfProfile is the suffix of the file in which libvirt lists a guest's files.
 const filesOfProfile = ".files"
 
+// loadLimit is the time for compiling and loading a profile.
+const loadLimit = time.Minute
+
 // editProfile changes the rules in the part of a guest's profile with that suffix, and loads them. It does nothing if the
 // guest has no profile.
 func editProfile(ctx context.Context, uuid, suffix string, edit func(rules string) (string, error)) error {
@@ -65,6 +69,8 @@ func editProfile(ctx context.Context, uuid, suffix string, edit func(rules strin
 	if err := os.WriteFile(rulesFile, []byte(updated), 0o644); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), loadLimit) // The next call takes the rules for loaded.
+	defer cancel()
 	output, err := exec.CommandContext(ctx, "apparmor_parser", "-r", profile).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("load the guest's AppArmor profile: %w: %s", err, output)

@@ -440,6 +440,19 @@ func TestAppArmorAllowsTheSetAsideName(t *testing.T) {
 	g.left().wantFiles("mover.img") // A failover would need the rule.
 }
 
+// A rule that is in the profile counts as loaded.
+func TestAppArmorLoadsARuleEvenIfTimeRunsOut(t *testing.T) {
+	dir := realTempDir(t)
+	replaceForTest(t, &appArmorProfiles, dir)
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	path, profile := writeImage(t, dir+"/web.img"), dir+"/libvirt-u"
+	must(t, os.WriteFile(profile, []byte("profile g {\n}\n"), 0o600))
+
+	_ = allowReadsInAppArmor(slowProgram(t, dir+"/apparmor_parser", `cp "$2" "$2.loaded"`), "u", path, "aside")
+	must(t, allowReadsInAppArmor(t.Context(), "u", path, "aside"))
+	leftGuest{T: t}.wantData(profile+".loaded", "profile g {\n  \""+dir+"/aside\" rk,\n}\n")
+}
+
 func TestReturnedGuestHasItsOwnersSettings(t *testing.T) {
 	const label = `<seclabel model="dac" relabel="no"/>`
 	for name, c := range map[string]struct{ owners, edit, want string }{
