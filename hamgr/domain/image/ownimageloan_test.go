@@ -350,6 +350,18 @@ func TestImageKeepsTheNameThatItsQEMUKnows(t *testing.T) {
 	g.left().wantNoRecord()
 }
 
+func TestDefinitionFollowsAnImageThatHasGotItsNameBack(t *testing.T) {
+	g := newReturnedGuest(t)
+	g.withQEMU()
+	must(t, errors.Join(g.runReturn(t.Context(), 0), g.Destroy()))
+	must(t, os.Rename(g.own.Aside, g.own.Path)) // The rest was interrupted.
+
+	g.left().tidy(true)
+	if got := namesIn(g.inspectDefinition())["vda"]; got != g.own.Path {
+		t.Errorf("got the disk %s, want the name that the image has", got)
+	}
+}
+
 // giveBackWithALink does what level 14 did after a merge.
 func (g leftGuest) giveBackWithALink() (link string) {
 	link = g.own().Aside

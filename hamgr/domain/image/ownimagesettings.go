@@ -210,9 +210,9 @@ func (o Own) restoreOwner(ctx context.Context, path string) error {
 
 // alignNames looks after a guest whose QEMU knows its image by a set-aside name, which is the image's or that of a link
 // from an earlier release. libvirt puts an external snapshot only into the live definition unless both have the same name,
-// so the persistent one keeps that name too, until the guest is off.
-func (e *ownEdit) alignNames(ctx context.Context, o *Own) error {
-	second := []string{o.Aside, o.Link}
+// so the persistent one keeps that name too, until the guest is off. former is the set-aside name that the image has, or has
+// just lost.
+func (e *ownEdit) alignNames(ctx context.Context, o *Own, former string) error {
 	g, err := lookUpGuest(ctx, e.host, e.uuid)
 	if err != nil || g.name == "" || g.live[o.Target] == g.next[o.Target] {
 		return err
@@ -228,9 +228,9 @@ func (e *ownEdit) alignNames(ctx context.Context, o *Own) error {
 	switch {
 	case defined == "":
 		return nil
-	case live != "" && slices.Contains(second, live) && o.Is(defined):
+	case live != "" && (live == o.Aside || live == o.Link) && o.Is(defined):
 		setPath(source, live, o.Block)
-	case g.live == nil && slices.Contains(second, defined) && !g.saved && (defined == o.Link || !g.inSnapshot):
+	case g.live == nil && !g.saved && (defined == o.Link || defined == former && !g.inSnapshot):
 		if err := e.restoreName(ctx, o); errors.Is(err, errNameTaken) {
 			return nil
 		} else if err != nil {

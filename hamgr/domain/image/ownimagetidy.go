@@ -120,6 +120,7 @@ func (e *ownEdit) tidyInPlace(ctx context.Context, o *Own, protected bool) error
 
 // tidySecondName is TidyOwn for an image that is not set aside, but still has a set-aside name.
 func (e *ownEdit) tidySecondName(ctx context.Context, o *Own) error {
+	former := o.Aside
 	if err := o.noteLink(ctx); err != nil {
 		return err
 	}
@@ -135,7 +136,11 @@ func (e *ownEdit) tidySecondName(ctx context.Context, o *Own) error {
 	if o.Retired || o.Mixed {
 		return nil
 	}
-	return e.alignNames(ctx, o)
+	err := e.alignNames(ctx, o, former)
+	if err != nil && former != o.Link { // The definition may still have that name.
+		o.Aside = former
+	}
+	return err
 }
 
 // noteLink converts the record of an image that level 14 has given its name back. That kept Aside for the link. The link
