@@ -35,8 +35,8 @@ const (
 	loanPatience = 10 * time.Second
 )
 
-// loans counts the users of each lent name, by the image's set-aside name.
-var loans = loanCounts{counts: map[string]int{}}
+// loans counts the users of each lent name, and ending those who are taking it back, by the image's set-aside name.
+var loans, ending = loanCounts{counts: map[string]int{}}, loanCounts{counts: map[string]int{}}
 
 type loanCounts struct {
 	mu     sync.Mutex
@@ -55,7 +55,7 @@ func (l *loanCounts) add(aside string, n int) int {
 
 // AwaitSetAside returns once the image with a set-aside name is likely to have it, because no QEMU is starting on it.
 func AwaitSetAside(ctx context.Context, aside string) {
-	wait.Within(ctx, loanPatience, drainPoll, func() bool { return loans.add(aside, 0) == 0 })
+	wait.Within(ctx, loanPatience, drainPoll, func() bool { return loans.add(aside, 0) == 0 && ending.add(aside, 0) == 0 })
 }
 
 // isLent reports whether a set-aside image is known to have the owner's name at the moment.
@@ -144,10 +144,14 @@ func Lend(ctx context.Context, h *virt.Host, t guestxml.Tree) *Loan {
 // End takes the names back, unless another start or a merge needs them.
 func (l *Loan) End(ctx context.Context) {
 	for _, o := range l.images {
+		ending.add(o.Aside, 1)
 		loans.add(o.Aside, -1)
 	}
 	if len(l.images) > 0 {
 		takeBackNames(ctx, l.host, l.uuid)
+	}
+	for _, o := range l.images {
+		ending.add(o.Aside, -1)
 	}
 }
 

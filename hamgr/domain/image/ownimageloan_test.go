@@ -89,6 +89,22 @@ func TestNameIsLentOnlyWhileQEMUStarts(t *testing.T) {
 	}
 }
 
+func TestReaderWaitsUntilTheNameIsTakenBack(t *testing.T) {
+	g := offOnItsOverlay(t)
+	loan := g.lend()
+	must(t, editOwn(t.Context(), g.host, g.note.UUID, func(*ownEdit) error { // This delays the rename, as LVM or AppArmor do.
+		go loan.End(t.Context())
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		if AwaitSetAside(ctx, g.own.Aside); ctx.Err() == nil {
+			t.Error("a reader has not waited for the rename")
+		}
+		return nil
+	}))
+	AwaitSetAside(t.Context(), g.own.Aside)
+	g.left().wantAside()
+}
+
 func TestImageIsFoundWhileItsNameChanges(t *testing.T) {
 	g := offOnItsOverlay(t)
 	loan := g.lend()
