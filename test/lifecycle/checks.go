@@ -87,8 +87,10 @@ func (c *cluster) checkHost(ctx context.Context, host string) error {
 		}
 		if g.host == host { // The guests write so little that each merge is automatic.
 			script += fmt.Sprintf("\nvirsh 'domblklist %s; domblklist --inactive %[1]s' | grep -F .own.qcow2 || true", g.name)
-			script += "\nvirsh domblklist --inactive " + g.name + " | grep -F .hamgr-base || true"
 		}
+		// libvirt must never see the other name of an image, not even as that of a backing file.
+		script += fmt.Sprintf("\nvirsh 'dumpxml %s; dumpxml --inactive %[1]s' 2>&1 | grep \"<source .*%s\" || true",
+			g.name, asideSuffix)
 	}
 	if len(domains) == 1 { // How many tap devices a guest needs depends on the kernel, but an idle host has none.
 		script += "\nip -brief link show type tun"

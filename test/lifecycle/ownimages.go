@@ -40,8 +40,8 @@ func (m ownImages) observe(host string, paths map[string]string) error {
 	return nil
 }
 
-// checkOwnImages fails if a guest has not returned to an image on its host, or if the name of an image that it has left
-// can still be read or written.
+// checkOwnImages fails if a guest has not returned to an image on its host, or if an image that it has left
+// still has its name. Not even a link may have that.
 func (c *cluster) checkOwnImages(ctx context.Context, g *guest) error {
 	paths, err := c.definedFiles(ctx, g)
 	if err != nil {
@@ -55,7 +55,7 @@ func (c *cluster) checkOwnImages(ctx context.Context, g *guest) error {
 		if own.host == g.host {
 			continue
 		}
-		script := fmt.Sprintf("test -L %s && ! test -e %[1]s && ! touch %[1]s 2>/dev/null", own.path)
+		script := fmt.Sprintf("! test -L %s && ! test -e %[1]s", own.path)
 		if _, failure := c.output(ctx, own.host, script); failure != nil {
 			err = errors.Join(err, fmt.Errorf("the outdated %s on %s is not set aside: %w", own.path, own.host, failure))
 		}

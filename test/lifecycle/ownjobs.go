@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -89,9 +90,18 @@ func (c *cluster) daemonOf(host string) (pid int, err error) {
 	return int(peer.Pid), nil
 }
 
-// cutDuringMove moves the guest to its backup host, and cuts the power of the image's host once reached returns true.
-// It calls cut just after that, and boots the host when the cluster has noticed.
+// cutDuringMove is cutDuring for a move of the guest to its backup host, which has arrived by the time of the cut.
 func (c *cluster) cutDuringMove(ctx context.Context, g *guest, own ownImage, reached func() bool, cut func()) error {
+	err := c.cutDuring(ctx, g, own, "move "+g.name+" "+g.backup, reached, cut)
+	g.host = g.backup
+	return err
+}
+
+// cutDuring starts a command of hamgr, and cuts the power of the image's host once reached returns true. It calls cut
+// just after that, and boots the host when the cluster has noticed.
+func (c *cluster) cutDuring(
+	ctx context.Context, g *guest, own ownImage, command string, reached func() bool, cut func(),
+) error {
 	other := c.hostOf(g, "other")
 	before, err := query[apiv1.Status](ctx, c, other, "status")
 	for _, neighbour := range c.guests {
@@ -104,8 +114,7 @@ func (c *cluster) cutDuringMove(ctx context.Context, g *guest, own ownImage, rea
 	if err := errors.Join(err, unknown); err != nil {
 		return err
 	}
-	g.host = g.backup
-	if err := c.sh(ctx, other, "setsid hamgr move %s %s </dev/null >/dev/null 2>&1 &", g.name, g.host); err != nil {
+	if err := c.sh(ctx, other, "setsid hamgr %s </dev/null >/dev/null 2>&1 &", command); err != nil {
 		return err
 	}
 	if !wait.Within(ctx, c.patience, 200*time.Microsecond, reached) {
@@ -133,8 +142,8 @@ func (c *cluster) cutSetAside(ctx context.Context, g *guest, _ string) error {
 	return c.cutDuringMove(ctx, g, own, func() bool { return !c.isFile(own.host, own.path) }, func() {})
 }
 
-// cutMerge cuts the power of the host to which the guest has returned, as soon as its merge has reached a stage, or its
-// image has been renamed. The guest writes meanwhile. It has no replica, so it boots when its host is back.
+// cutMerge cuts the power of the host to which the guest has returned, as soon as its merge has reached a stage, or has
+// ended. The guest writes meanwhile. It has no replica, so it boots when its host is back.
 func (c *cluster) cutMerge(ctx context.Context, g *guest, stage string) error {
 	own, err := c.leaveOwnImage(ctx, g)
 	if err := errors.Join(err, g.expectBoot()); err != nil {
@@ -149,9 +158,11 @@ func (c *cluster) cutMerge(ctx context.Context, g *guest, stage string) error {
 		}
 	}()
 
-	wanted := slices.Index(mergeStages, stage)
+	wanted, begun := slices.Index(mergeStages, stage), false
 	err = c.cutDuringMove(ctx, g, own, func() bool {
-		return wanted >= 0 && c.mergeStage(own.host) >= wanted || c.isFile(own.host, own.path)
+		now := c.mergeStage(own.host)
+		begun = begun || now >= 0
+		return wanted >= 0 && now >= wanted || begun && now < 0
 	}, stop)
 	stop()
 	<-written
@@ -159,6 +170,57 @@ func (c *cluster) cutMerge(ctx context.Context, g *guest, stage string) error {
 		return err
 	}
 	return c.revive(ctx, g)
+}
+
+// cutLent cuts the power of the image's host while the image has its name only so that QEMU can open it: for a standby, or
+// in restart mode for the guest's arrival. The guest stays where it is, and must still be able to return later.
+func (c *cluster) cutLent(ctx context.Context, g *guest, _ string) error {
+	own, err := c.leaveOwnImage(ctx, g)
+	if err != nil {
+		return err
+	}
+	command := "solo " + g.name + " -- true"
+	if g.mode == core.ModeRestart {
+		command = "move " + g.name + " " + own.host
+	}
+	isAside := func() error { return c.eventually(ctx, func() error { return c.checkOwnImages(ctx, g) }) }
+	return inOrder(
+		isAside,
+		func() error {
+			return c.cutDuring(ctx, g, own, command, func() bool { return c.isFile(own.host, own.path) }, func() {})
+		},
+		func() error { return c.settle(ctx) },
+		isAside,
+		func() error { return c.write(ctx, g) },
+		func() error { return c.moveTo(ctx, g, own.host) },
+	)
+}
+
+// takeName is an owner who creates a file under the name that the guest's image has given up, as a restore would. The
+// status must say so. The guest must come to that host with its own data, and the file must stay as it is.
+func (c *cluster) takeName(ctx context.Context, g *guest, _ string) error {
+	own, err := c.leaveOwnImage(ctx, g)
+	if err != nil {
+		return err
+	}
+	delete(g.copies.own, "vda")
+	g.userImages[own.host] = slices.DeleteFunc(g.userImages[own.host], func(path string) bool { return path == own.path })
+	soon := func(script string) func() error {
+		return func() error { return c.eventually(ctx, func() error { return c.sh(ctx, own.host, script, own.path) }) }
+	}
+	return inOrder(
+		soon("set -C; echo restored >%s"),
+		soon("hamgr status | grep -F %s"),
+		func() error { return c.settle(ctx) },
+		func() error { return c.write(ctx, g) },
+		func() error { return c.moveTo(ctx, g, own.host) },
+		func() error { return c.settle(ctx) },
+		func() error { return c.checkData(ctx, g) },
+		func() error { return c.sh(ctx, own.host, "virsh domblklist %s | grep '^ *vda .*/vda.raw'", g.name) },
+		func() error {
+			return c.sh(ctx, own.host, "echo restored | cmp - %s; rm %[1]s %[1]s"+asideSuffix, own.path)
+		},
+	)
 }
 
 // recordUntilCut has the guest acknowledge records until ctx ends. The last one may then be lost.

@@ -49,7 +49,7 @@ var slowTests = map[cost][]string{
 		"TestOnADistributionsKernel", "TestStaleCopyHasFirmwareState",
 		"TestStalledNFSUnderAForgottenCD", "TestStalledNFSUnderAnOverlay", "TestSwitchIsTold",
 		"TestDebianOutlivesSwitchAndHost", "TestManagementSwitchWithESP", "TestManagementSwitchWithFirewalld",
-		"TestTwinsFromInstallers",
+		"TestTwinJobsInBufferMode", "TestTwinJobsInRestartMode", "TestTwinsFromInstallers",
 		"TestUEFIRestarted", "TestUEFIVariablesAreCheckpointed", "TestUplinkOverABond", "TestVLANsOverABond",
 	},
 	slowedDown: {

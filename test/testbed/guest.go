@@ -110,7 +110,7 @@ func (b *Bed) makeDisks(ctx context.Context, host string, g image.Guest) error {
 		return err
 	}
 	for i, file := range made {
-		// An earlier guest may have left the dangling link of a set-aside image.
+		// An earlier guest of an older release may have left the dangling link of a set-aside image.
 		if _, err := b.Run(ctx, host, `[ -e "$1" ] || rm -f "$1"`, wanted[i]); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@
 package testbed
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -61,11 +62,10 @@ func awaitOwnImage(t *testing.T, b *Bed, path string) {
 	awaitOn(t, b, "h1", "hamgr disks g1 -o json | grep -q '\"newest\": *\""+path+"\"' && hamgr status --check")
 }
 
-// runsFrom returns a shell condition: g1 uses the image, is defined with its name, and has no overlay.
+// runsFrom returns a shell condition: both definitions of g1 have the image under its name, and g1 has no overlay.
 func runsFrom(path string) string {
-	return fmt.Sprintf(`[ "$(realpath "$(virsh domblklist g1 | awk '$1 == "vda" {print $2}')")" = "$(realpath %s)" ] &&
-virsh domblklist --inactive g1 | grep -q ' %[1]s *$' && ! find %s %s -name 'vda.*' 2>/dev/null | grep .`,
-		path, DiskDir, lastingDiskDir)
+	return fmt.Sprintf(`virsh domblklist g1 | grep -q ' %s *$' && virsh domblklist --inactive g1 | grep -q ' %[1]s *$' &&
+! find %s %s -name 'vda.*' 2>/dev/null | grep .`, path, DiskDir, lastingDiskDir)
 }
 
 // moveTo moves g1 to a host, and waits for its next replica.
@@ -105,6 +105,8 @@ type ownImageCase struct {
 	after  string // runs once it has started
 	boot   string // runs after each boot of h1
 	check  string // must succeed in the end
+
+	snapshot string // the file of an external snapshot, unless it can lie beside the image
 }
 
 func qcow2OnTemplate(hosts lab.Kind) ownImageCase {
@@ -126,7 +128,7 @@ func TestGuestKeepsItsImageWithAppArmor(t *testing.T) {
 func TestGuestKeepsItsLogicalVolume(t *testing.T) {
 	const lv = "/dev/vg/g1"
 	ownImageCase{
-		hosts: Options{Kind: lab.UML, LVM: true, Config: lastingDisks}, path: lv,
+		hosts: Options{Kind: lab.UML, LVM: true, Config: lastingDisks}, path: lv, snapshot: ownQcow2,
 		disk:   image.Disk{Source: &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: lv}}},
 		before: "truncate -s 200M /var/log/lab/pv && " + attachVolumeGroup + " && vgcreate vg /dev/loop7 && lvcreate -y -n g1 -L 64M vg",
 		boot:   attachVolumeGroup + " && vgchange -ay vg", check: "[ $(blockdev --getro " + lv + ") = 0 ]",
@@ -141,7 +143,8 @@ func TestGuestKeepsItsImageOnNFS(t *testing.T) {
 	}.run(t)
 }
 
-// run takes a guest that writes all the time through a rolling reboot and a power cut.
+// run takes a guest that writes all the time through a rolling reboot and a power cut. It then gets an external snapshot,
+// whose writes must outlast a start with virsh.
 func (c ownImageCase) run(t *testing.T) {
 	c.hosts.Hosts = 3
 	b := own(t, c.hosts, 3)
@@ -217,11 +220,18 @@ func (c ownImageCase) run(t *testing.T) {
 		t.Errorf("got %+v, want a clean verification", v)
 	}
 
-	step("unprotect, and boot from the image")
+	step("external snapshot")
+	snapshot := cmp.Or(c.snapshot, c.path+".tuesday")
+	onH1("hamgr solo g1 -- virsh snapshot-create-as g1 tuesday --disk-only --no-metadata --diskspec vda,file=" + snapshot)
+	awaitOwnImage(t, b, snapshot)
+	r.more(t, 10)
+
+	step("unprotect, boot from the snapshot, and merge it")
 	r.Stop()
 	tell(t, b, "h1", "unprotect", "g1")
-	onH1("virsh -q destroy g1 && virsh -q start g1 && " + runsFrom(c.path))
-	b.askAgain(t, "/disk", new(server.DiskState))
+	onH1("virsh -q destroy g1 && virsh -q start g1 && " + runsFrom(snapshot))
+	b.askAgain(t, "/disk?writes_per_s=0", new(server.DiskState))
+	onH1("virsh blockcommit g1 vda --active --shallow --pivot --wait && " + runsFrom(c.path))
 	r.check(t)
 	onH1(c.check)
 }

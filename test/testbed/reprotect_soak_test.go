@@ -113,7 +113,7 @@ func TestReprotectAfterMove(t *testing.T) {
 
 			t.Log("somebody changes the disk on h1, and restores its modification time")
 			leave(t, b, "h1", "h2")
-			awaitOn(t, b, "h1", "[ -f "+secondBase+" ] && [ ! -L "+secondBase+" ] && [ -L "+strings.TrimSuffix(secondBase, ".hamgr-base")+" ]")
+			awaitOn(t, b, "h1", "[ -f "+secondBase+" ] && [ ! -e "+strings.TrimSuffix(secondBase, ".hamgr-base")+" ]")
 			onHost(t, b, "h1", fmt.Sprintf("touch -r %[1]s /tmp/time && "+
 				"echo damage | dd of=%[1]s bs=1M seek=160 conv=notrunc && touch -r /tmp/time %[1]s", secondBase))
 			tell(t, b, "h3", "undrain", "h1")

@@ -13,7 +13,7 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestOutdatedImageLosesItsName moves a guest away, so that a backup job, a restore and its old definition must fail.
+// TestOutdatedImageLosesItsName moves a guest away, so that its backup jobs must fail, and a restore must be reported.
 // The guest then returns, and leaves hamgr with one image.
 func TestOutdatedImageLosesItsName(t *testing.T) {
 	const path = "/var/lib/libvirt/images/g1-vda.raw"
@@ -30,13 +30,13 @@ func TestOutdatedImageLosesItsName(t *testing.T) {
 
 	move()
 	awaitOn(t, b, "h1", "test -f "+path+".hamgr-base")
-	onHost(t, b, "h1", "! cp "+path+" /root/saved && ! cp /etc/passwd "+path+" && ! dd if=/etc/passwd of="+path)
+	onHost(t, b, "h1", "! cp -a "+path+" /root/saved && ! tar -cf /root/saved "+path)
 	wantText(t, "hamgr disks", tell(t, b, "h3", "disks"), path+".hamgr-base")
 
-	onHost(t, b, "h1", "cp /etc/passwd /root/backup && mv /root/backup "+path)
+	onHost(t, b, "h1", "cp /etc/passwd "+path)
 	awaitOn(t, b, "h3", "hamgr status | grep -q 'has no effect'")
 	onHost(t, b, "h1", "rm "+path)
-	awaitOn(t, b, "h1", "test -L "+path+" && ! hamgr status | grep -q 'has no effect'")
+	awaitOn(t, b, "h1", "! hamgr status | grep -q 'has no effect'")
 
 	move()
 	tell(t, b, "h1", "unprotect", "g1", "--disks", "/var/lib/libvirt/images")

@@ -28,7 +28,6 @@ var symptoms = map[string][]string{
 	},
 	"disks": {
 		`^(live|config)/devices/disk/source@file: \S+ -> /var/\S+/disks/GUEST\.`,
-		`^live/devices/disk/source@file: \S+ -> \S+/GUEST\.raw\.hamgr-base$`,
 		`^(live|config)/devices/disk/driver@(type|cache|discard): `,
 		`^(live|config)/devices/disk/backingStore`,
 	},
