@@ -23,6 +23,12 @@ func TestDebianReturnsInRestartMode(t *testing.T) { returnDebian(t, core.ModeRes
 
 const (
 	returnClients = 2
+	// awaitDatabase slows a booting guest less than SSH logins would.
+	awaitDatabase = "timeout 20m sh -c 'until PGSSLMODE=disable pg_isready -q -t 30 -U postgres -h " + lab.DebianIP +
+		"; do sleep 3; done'"
+	// bootSooner disables the other servers, and spares PostgreSQL an fsync of each file after a crash.
+	bootSooner = "cd /etc && rm -f systemd/system/*.wants/nginx* systemd/system/*.wants/redis* && " +
+		"echo recovery_init_sync_method = syncfs | tee -a postgresql/*/main/postgresql.conf"
 	// runsFromDebianImage is a shell condition on both definitions of the guest.
 	runsFromDebianImage = "virsh domblklist debian | grep -q ' " + debianImage + " *$' && " +
 		"virsh domblklist --inactive debian | grep -q ' " + debianImage + " *$'"
@@ -46,11 +52,12 @@ func returnDebian(t *testing.T, mode core.Mode) {
 	d := &returningDebian{t: t, b: b, mode: mode}
 	defer showOwnImage(t, b)
 	must(t, b.StartDebian(ctx, d.say,
-		"virsh destroy debian && virt-xml debian --edit --memory 512,maxmemory=512 && virsh start debian",
-		"qemu-img info -U "+debianImage+" | grep 'lazy refcounts: true'"))
+		"virsh destroy debian && virt-xml debian --edit --memory 512,maxmemory=512",
+		"virt-xml debian --edit --vcpus 1,maxvcpus=1 && virsh start debian",
+		"qemu-img info -U "+debianImage+" | grep 'lazy refcounts: true'", awaitDatabase))
 	onHost(t, b, "client", pgbenchProgram+" -i -q postgres")
 	// As after its first week, the image is no longer preallocated, so that each further write allocates a cluster.
-	text, err := b.InDebian(ctx, "sync && fstrim -v /")
+	text, err := b.InDebian(ctx, bootSooner+" && sync && fstrim -v /")
 	d.say(done(t, text, err))
 	tell(t, b, "h1", "protect", "debian", "--mode", string(mode), "--wait=false")
 
@@ -88,7 +95,7 @@ func (d *returningDebian) failAndReturn() {
 		return g != nil && g.Primary != before.Primary && g.Phase != core.Recovering
 	})
 	if d.mode == core.ModeRestart {
-		must(t, b.waitSSH(ctx, "pg_isready -q"))
+		onHost(t, b, "client", awaitDatabase)
 		confirmed, _ := d.stop() // Its clients have lost their connections.
 		d.confirmed, d.unknown = d.confirmed+confirmed, d.unknown+returnClients
 		d.checkTransactions()
