@@ -250,16 +250,30 @@ func bootDomain(ctx context.Context, h *virt.Host, spec standby.Spec) ([]virt.NI
 		if _, err := os.Stat(disk.Path); err != nil {
 			return nil, err
 		}
-		xml = strings.Replace(xml, "/elsewhere/"+target, disk.Path, 1)
+		source := fmt.Sprintf(`<source file="%s"/>`, disk.Path)
+		if storage.IsOwnOverlay(disk.Path) {
+			base, err := storage.BackingPath(disk.Path)
+			if err != nil {
+				return nil, err
+			}
+			source += fmt.Sprintf(`<backingStore type="file"><format type="raw"/><source file="%s"/></backingStore>`, base)
+		}
+		xml = strings.Replace(xml, `<source file="/elsewhere/`+target+`"/>`, source, 1)
 	}
-	return []virt.NIC{}, h.WithConnection(ctx, "boot", func(c *libvirt.Connect) error {
+	var name string
+	err := h.WithConnection(ctx, "define", func(c *libvirt.Connect) error {
 		d, err := c.DomainDefineXML(xml)
 		if err != nil {
 			return err
 		}
 		defer d.Free()
-		return d.Create()
+		name, err = d.GetName()
+		return err
 	})
+	if err != nil {
+		return nil, err
+	}
+	return []virt.NIC{}, startWithLoan(ctx, h, name)
 }
 
 // bootedFrom returns the directory of the images that a guest is running from.

@@ -6,7 +6,7 @@
 // guest's disks contained at every commit.
 //
 // A plan (plan_test.go) is a random sequence of steps (steps_test.go, move_test.go, stall_test.go,
-// ownimage_test.go, return_test.go). Each step may have a fault, which strikes at one of its system calls
+// ownimage_test.go, return_test.go, loan_test.go). Each step may have a fault, which strikes at one of its system calls
 // (faults_test.go). The copies are checked after each step (checks_test.go, loss_test.go, space_test.go), and again
 // once all faults have ended (recovery_test.go).
 //

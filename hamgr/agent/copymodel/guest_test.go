@@ -125,6 +125,9 @@ type guest struct {
 	aside    map[string]bool // the own images that have been set aside since it last ran from them, by target
 	merge    *merge          // nil unless its overlays are merged in this step
 	reclaims bool            // its images get their names back in this step
+	reboots  bool            // it is started again on its overlays in this step
+
+	nameTaken bool // its owner has created another file under the name of its first image
 
 	offered map[uint64][]wire.Disk // in the HELLO of each generation
 	order   *listedCopy            // the copy that the guest is to be booted from in this step, or nil

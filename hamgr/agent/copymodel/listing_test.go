@@ -124,10 +124,7 @@ func readImages(dir string, targets []string) (got content, err error) {
 var imageBuffer = make([]byte, 4<<20)
 
 func readImage(path string) ([]byte, error) {
-	file, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		file, err = os.Open(path + asideSuffix)
-	}
+	file, err := openImage(path)
 	if err != nil {
 		return nil, err
 	}

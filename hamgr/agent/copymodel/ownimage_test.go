@@ -50,7 +50,7 @@ func (g *guest) image(target string) image.Image {
 
 // hasBases reports whether the host has every reason to put the guest's replica over its own images.
 func (w *world) hasBases(g *guest) bool {
-	return g.recorded && !g.lostBase && g.timeline == w.managers.of(g).DisksSince
+	return g.recorded && !g.lostBase && !g.nameTaken && g.timeline == w.managers.of(g).DisksSince
 }
 
 // loseBase is an owner who deletes or overwrites an image that is set aside. If m is odd, the guest's host fails at once.

@@ -42,7 +42,7 @@ var (
 	faultNames = strings.Fields(`restart powerCut powerCut full full readError writeError flushError delete replace
 		poolFull unmount rollBack`)
 	// longActions make many system calls, and so get most of the faults.
-	longActions = strings.Fields(`commit sync resync seed failover moveHere bootStale shutDown setAside reclaim merge`)
+	longActions = strings.Fields(`commit sync resync seed failover moveHere bootStale shutDown setAside reclaim merge reboot`)
 )
 
 // openings begin half of the plans with a situation that random steps rarely reach.
@@ -98,7 +98,7 @@ func drawOwnPlan(t *rapid.T) plan {
 		p.steps = append(p.steps, s)
 	}
 
-	actions := append(drawSubset(t, actionNames), "sync", "resync", "loseBase")
+	actions := append(drawSubset(t, actionNames), "sync", "resync", "loseBase", "takeName")
 	faults := append(drawSubset(t, faultNames), "kill", "powerCut")
 	steps := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) step { return drawStep(t, 1, actions, faults) }), 0, 4)
 	for range 3 {
@@ -113,9 +113,10 @@ func drawReturnPlan(t *rapid.T) plan {
 	p := plan{capacity: roomy, guests: []int{1 + uniform(2).Draw(t, "disks")}, pooled: []int{uniform(3).Draw(t, "pooled")}}
 	p.steps = []step{{action: "own", n: 1}}
 	faults := strings.Fields("kill powerCut powerCut restart")
-	others := strings.Fields("write write discard commit grow wait resync merge setAside reclaim changeBases changeBases loseBase")
+	others := strings.Fields(`write write discard commit grow wait resync merge setAside reclaim changeBases changeBases loseBase
+		reboot reboot takeName takeName`)
 	for range rapid.IntRange(1, 3).Draw(t, "rounds") {
-		for _, actions := range [][]string{{"move"}, {"setAside"}, {"resync"}, {"moveHere", "failover"}, {"merge"}} {
+		for _, actions := range [][]string{{"move"}, {"setAside"}, {"resync"}, {"moveHere", "failover"}, {"reboot", "write"}, {"merge"}} {
 			if rapid.Bool().Draw(t, "other") {
 				p.steps = append(p.steps, drawStep(t, 1, others, faults))
 			}

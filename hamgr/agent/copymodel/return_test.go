@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"os"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 )
@@ -34,9 +34,9 @@ func (w *world) ownImages(g *guest) map[string]image.Own {
 	return images
 }
 
-// tidyOwn is the part of the host's regular check that repairs links and records.
+// tidyOwn is the part of the host's regular check that repairs names and records.
 func (w *world) tidyOwn(g *guest) error {
-	_, err := image.TidyOwn(context.Background(), w.libvirt, g.uuid, func() bool { return true }, func() bool { return false })
+	_, err := image.TidyOwn(context.Background(), w.libvirt, g.uuid, always, never)
 	return err
 }
 
@@ -59,7 +59,7 @@ func (w *world) setAside(g *guest, _, _ int) {
 // reclaim gives the images their names back for a start from them. The result is left to finishReclaim.
 func (w *world) reclaim(g *guest, _, _ int) {
 	isDefined := w.definedImages(g)["vda"] == g.ownPath("vda")
-	if g.reclaims = isDefined && g.aside["vda"] && g.original != nil && len(w.before[g]) == 0; g.reclaims {
+	if g.reclaims = isDefined && g.aside["vda"] && g.original != nil && len(w.before[g]) == 0 && !g.nameTaken; g.reclaims {
 		w.arm()
 		clear(g.aside)
 		if err := image.Reclaim(context.Background(), w.libvirt, g.name); !w.disk.Fired() {
@@ -85,29 +85,11 @@ func (w *world) finishReclaim(g *guest) {
 	w.setAside(g, 0, 0)
 }
 
-// checkOwnersNames checks that an image which has counted as set aside can be neither read nor replaced through its
-// owner's name, until the guest has returned to it.
-func (w *world) checkOwnersNames(g *guest) {
-	if g.recorded && w.fault.kind == "powerCut" { // It can take back a link that a killed daemon had not flushed.
-		_ = w.tidyOwn(g) // The disk may be full.
-	}
-	for target, o := range w.ownImages(g) {
-		g.aside[target] = g.aside[target] || o.IsAside
-		if kind := kindOf(g.ownPath(target)); g.aside[target] && kind != "dangling" {
-			failf("%s was set aside, but its name is %s", o.Path, kind)
-		}
-	}
-}
-
 // kindOf describes a directory entry.
 func kindOf(path string) string {
-	entry, err := os.Lstat(path)
-	_, unresolved := os.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	switch entry, err := os.Lstat(path); {
+	case err != nil:
 		return "missing"
-	case unresolved != nil:
-		return "dangling"
 	case entry.Mode().IsRegular():
 		return "file"
 	}
@@ -129,9 +111,17 @@ type merge struct {
 	err       error
 }
 
-// merge merges the guest's overlays. The result is left to finishMerge.
+// merge merges the guest's overlays, unless the host has to refuse that. The result is left to finishMerge.
 func (w *world) merge(g *guest, n, m int) {
-	if w.mayMerge(g) {
+	switch {
+	case !w.mayMerge(g):
+	case g.nameTaken:
+		info, err := w.libvirt.Inspect(context.Background(), g.name)
+		must(err)
+		if _, err := image.PlanReturn(context.Background(), w.libvirt, info); err == nil {
+			failf("%s may be merged, although another file has the name of its image", g.name)
+		}
+	default:
 		w.arm()
 		g.merge, g.original = &merge{n: n, m: m, confirmed: g.disks}, nil
 		g.merge.err = w.runMerge(g, w.commitOverlay)
@@ -150,7 +140,8 @@ func (w *world) runMerge(g *guest, commit commitFunc) error {
 
 // commitOverlay copies a disk into its base, and switches the guest to that. The guest then writes to it at once.
 func (w *world) commitOverlay(g *guest, target string, beforePivot func() error, afterPivot func()) error {
-	base, err := os.OpenFile(g.ownPath(target)+asideSuffix, os.O_WRONLY, 0)
+	// QEMU opens the image again, by the name with which it was started.
+	base, err := os.OpenFile(basesOf(context.Background(), w.libvirt, g.name)[target], os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -165,7 +156,7 @@ func (w *world) commitOverlay(g *guest, target string, beforePivot func() error,
 		return err
 	}
 	w.stopDomain(g, false)
-	w.replaceSource(g, g.path(target), base.Name())
+	w.setSource(g, target, base.Name())
 	w.startDomain(g)
 	afterPivot()
 
@@ -178,12 +169,17 @@ func (w *world) commitOverlay(g *guest, target string, beforePivot func() error,
 	return nil
 }
 
-// replaceSource changes the definition of a guest that is off.
-func (w *world) replaceSource(g *guest, from, to string) {
+// setSource changes the definition of a guest that is off. backing is the image below an overlay.
+func (w *world) setSource(g *guest, target, path string, backing ...image.Image) {
 	ctx := context.Background()
-	text, _, err := w.libvirt.ReadDefinition(ctx, g.name)
+	text, t, err := w.libvirt.ReadDefinition(ctx, g.name)
 	must(err)
-	must(w.libvirt.Redefine(ctx, g.name, text, strings.ReplaceAll(text, "'"+from+"'", "'"+to+"'")))
+	for _, disk := range t.Devices("disk") {
+		if virt.TargetDev(disk) == target {
+			image.SetSource(disk, image.Image{Path: path, Format: "raw"}, backing...)
+		}
+	}
+	must(w.libvirt.Redefine(ctx, g.name, text, t.String()))
 }
 
 func (w *world) startDomain(g *guest) {
@@ -213,8 +209,9 @@ func (w *world) stopMerge(g *guest) {
 	}
 	w.stopDomain(g, false)
 	for target, path := range w.definedImages(g) {
-		if w.fault.n%2 == 1 && strings.HasSuffix(path, asideSuffix) {
-			w.replaceSource(g, path, g.path(target))
+		// The host flushes it before it deletes the overlay.
+		if w.fault.n%2 == 1 && path != g.path(target) && kindOf(g.path(target)) == "file" {
+			w.setSource(g, target, g.path(target), image.Image{Path: path, Format: "raw", Inode: 1})
 		}
 	}
 }
@@ -234,11 +231,9 @@ func (w *world) finishMerge(g *guest) {
 		must(w.tidyOwn(g))
 	}
 	if w.fault.kind == "powerCut" {
-		must(image.SettleBeforeStart(ctx, w.libvirt, g.name, g.uuid))
-		must(errors.Join(image.Reclaim(ctx, w.libvirt, g.name), image.CheckBasesOf(ctx, w.libvirt, g.name)))
-		w.startDomain(g)
+		must(w.startAgain(g))
 	}
-	must(image.SettleMerges(ctx, w.libvirt))
+	must(errors.Join(image.SettleMerges(ctx, w.libvirt), w.tidyOwn(g)))
 
 	if returned := w.checkMerged(g); returned == 0 && m.m%2 == 1 && w.fault.kind != "" {
 		return
@@ -254,13 +249,17 @@ func (w *world) finishMerge(g *guest) {
 // confirmed write. It returns the number of images.
 func (w *world) checkMerged(g *guest) (returned int) {
 	got := content{}
+	if strings.HasSuffix(w.definedImages(g)["vda"], asideSuffix) { // Its name was taken at its start, which it has to repeat.
+		w.stopDomain(g, false)
+		must(errors.Join(w.tidyOwn(g), w.startAgain(g)))
+	}
 	for target, path := range w.definedImages(g) {
 		name, overlay := kindOf(g.ownPath(target)), kindOf(filepath.Join(g.dir, storage.OwnOverlayName(target)))
 		switch {
 		case path == g.ownPath(target) && name == "file" && overlay == "missing":
 			returned++
 			g.aside[target] = false
-		case !storage.IsOwnOverlay(path) || name != "dangling":
+		case !storage.IsOwnOverlay(path) || name != "missing":
 			failf("%s is defined with %s, its owner's name is %s, and its overlay is %s", g.name, path, name, overlay)
 		}
 		var err error
@@ -353,11 +352,12 @@ func (w *world) ownState(g *guest) string {
 }
 
 // TestCrashAtEachCallOfAReturn lets the daemon die, and the host lose power, before each system call that sets an image
-// aside, merges into it, or gives its name back.
+// aside, lends it its name, merges into it, or gives its name back.
 func TestCrashAtEachCallOfAReturn(t *testing.T) {
 	leave := []step{{action: "own", n: 1}, {action: "write", n: 20, m: 20}, {action: "move", n: 1}}
 	come := []step{{action: "resync", n: 5, m: 20}, {action: "moveHere", n: 40, m: 30}, {action: "write", n: 10, m: 40}}
 	setAside, merge := step{action: "setAside"}, step{action: "merge", n: 31, m: 20}
+	takeName := step{action: "takeName"}
 	powerCut := step{action: "write", fault: fault{kind: "powerCut"}} // It takes back what a kill has left unflushed.
 	for name, c := range map[string]struct {
 		before  []step
@@ -368,25 +368,33 @@ func TestCrashAtEachCallOfAReturn(t *testing.T) {
 		"setting aside": {leave, setAside, slices.Concat(come, []step{powerCut, merge}), []string{
 			"name=file base=missing record=[named]",
 			"name=missing base=file record=[named]",
-			"name=dangling base=file record=[named]",
 		}},
 		"setting aside after a return": {slices.Concat(leave, come, []step{merge, {action: "move", n: 1}}), setAside, nil, []string{
-			"name=file base=link record=[named]",
+			"name=file base=missing record=[named]",
 			"name=missing base=file record=[named]",
 		}},
 		"renaming for a start": {[]step{leave[0], {action: "move"}, setAside}, step{action: "reclaim"}, nil, []string{
 			"name=file base=missing record=[aside named]",
-			"name=file base=link record=[aside named]",
 		}},
-		"merging and renaming": {slices.Concat(leave, come), merge, nil, []string{
-			"name=dangling base=file record=[aside merging named] note=[started] defined=vda.own.qcow2 overlay=file",
-			"name=dangling base=file record=[aside merging named] note=[pivoting] defined=vda.own.qcow2 overlay=file",
-			"name=dangling base=file record=[aside merging named] note=[pivoting] defined=vda.raw.hamgr-base overlay=file",
-			"name=dangling base=file record=[aside merging named] note=[switched] defined=vda.own.qcow2 overlay=file",
-			"name=file base=missing record=[aside merging named] note=[switched] defined=vda.raw.hamgr-base overlay=file",
-			"name=file base=link record=[named] note=[switched] defined=vda.raw overlay=file",
-			"name=file base=link record=[named] note=[switched] defined=vda.raw overlay=missing",
+		"lending for a start": {slices.Concat(leave, come), step{action: "reboot"}, []step{powerCut, merge}, []string{
+			"name=file base=missing record=[aside named]",
+			"name=missing base=file record=[aside named]",
 		}},
+		"merging": {slices.Concat(leave, come), merge, nil, []string{
+			"name=missing base=file record=[aside named] note=[started] defined=vda.own.qcow2 overlay=file",
+			"name=file base=missing record=[aside named] note=[started] defined=vda.own.qcow2 overlay=file",
+			"name=file base=missing record=[aside merging named] note=[started] defined=vda.own.qcow2 overlay=file",
+			"name=file base=missing record=[aside merging named] note=[pivoting] defined=vda.own.qcow2 overlay=file",
+			"name=file base=missing record=[aside merging named] note=[pivoting] defined=vda.raw overlay=file",
+			"name=file base=missing record=[aside merging named] note=[switched] defined=vda.own.qcow2 overlay=file",
+			"name=file base=missing record=[] note=[switched] defined=vda.raw overlay=file",
+			"name=file base=missing record=[] note=[switched] defined=vda.raw overlay=missing",
+		}},
+		"merging after the name was taken": {
+			slices.Concat(leave, come, []step{takeName, {action: "reboot"}, merge, takeName}), merge, nil, []string{
+				"name=missing base=file record=[aside merging named] note=[pivoting] defined=vda.raw.hamgr-base overlay=file",
+			},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, states, crashes := machineFor(t), map[string]bool{}, 0

@@ -31,6 +31,8 @@ var actions = map[string]func(w *world, g *guest, n, m int){
 	"loseBase":    (*world).loseBase,
 	"setAside":    (*world).setAside,
 	"reclaim":     (*world).reclaim,
+	"reboot":      (*world).reboot,
+	"takeName":    (*world).takeName,
 	"merge":       (*world).merge,
 	"changeBases": (*world).changeBases,
 	"moveHere":    (*world).moveHere,

@@ -200,6 +200,7 @@ func (w *world) take(s step) {
 	}
 	w.finishMerge(g)
 	w.finishReclaim(g)
+	w.finishReboot(g)
 	w.finishFailover(g)
 	w.check()
 }
