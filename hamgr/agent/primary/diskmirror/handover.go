@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -25,6 +26,20 @@ const handoverTimeout = 8 * time.Second
 
 // Reusable reports whether the disks on this host equal the final commit of a move, and can become the next replica.
 func (m *Mirror) Reusable() bool { return m.handover.paused != nil }
+
+// watchHandover starts to watch the session's images, unless this host would have to receive one of them again after a move.
+// The plan of that move expects the same; see apiv1.MovePreview.
+func (m *Mirror) watchHandover() error {
+	for _, v := range m.session.Volumes {
+		if !strings.HasPrefix(v.Image.Path, "/dev/") {
+			continue
+		}
+		if own, found, _ := image.OwnAt(m.libvirt, m.session.Info.UUID, v.Image.Path); !found || own.MergesOnRequest() {
+			return fmt.Errorf("no overlay can lie on %s", v.Image.Path)
+		}
+	}
+	return m.handover.open(m.session)
+}
 
 // recordHandover records the disks of a guest that has moved to another host.
 func (t *Tracker) recordHandover(ctx context.Context) {

@@ -28,7 +28,7 @@ func (m *Mirror) Sync() (copied uint64, err error) {
 	if len(s.Volumes) == 0 {
 		return 0, nil
 	}
-	if err := m.handover.open(s); err != nil {
+	if err := m.watchHandover(); err != nil {
 		m.log.Info("a planned move will need a full or a checksum resync", "cause", err)
 	}
 
