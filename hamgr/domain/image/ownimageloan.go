@@ -206,6 +206,26 @@ func LendToResume(ctx context.Context, h *virt.Host, name string) (*Loan, error)
 	return l, nil
 }
 
+// avoidTakenName puts an image's set-aside name into the definition of a guest that is off, because another file has the
+// owner's. virsh start would otherwise lay the guest's overlay on top of that file.
+func (e *ownEdit) avoidTakenName(ctx context.Context, o Own) error {
+	g, err := lookUpGuest(ctx, e.host, e.uuid)
+	if err != nil || g.name == "" || g.live != nil || g.saved {
+		return err
+	}
+	text, t, err := e.host.ReadDefinition(ctx, g.name)
+	if err != nil {
+		return err
+	}
+	for _, b := range basesIn(e.host, t) {
+		if b.Aside == o.Aside && nameOf(b.source) != o.Aside {
+			setPath(b.source, o.Aside, o.Block)
+			return e.host.Redefine(ctx, g.name, text, t.String())
+		}
+	}
+	return nil
+}
+
 // UseOwnersNames puts the owner's names into a definition that is not about to be started.
 func UseOwnersNames(h *virt.Host, t guestxml.Tree) {
 	for _, b := range basesIn(h, t) {

@@ -312,6 +312,21 @@ func TestNothingIsMergedWhileAnotherFileHasTheName(t *testing.T) {
 	}
 }
 
+func TestStoppedGuestIsNotDefinedOnTopOfAnotherImage(t *testing.T) {
+	g := startOnLoan(t)
+	g.left().restoreBackup()
+	g.left().tidy(true)
+	g.wantBase(g.own.Path) // Both definitions of a running guest must agree.
+
+	must(t, g.Destroy())
+	g.left().tidy(false)
+	g.wantBase(g.own.Aside)
+
+	must(t, os.Remove(g.own.Path))
+	g.lend().End(t.Context())
+	g.wantBase(g.own.Path)
+}
+
 // virsh start opens whatever has the owner's name.
 func TestGuestOnTopOfAnotherImageIsNotReplicated(t *testing.T) {
 	g := startOnLoan(t)

@@ -74,11 +74,14 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 			return false, nil
 		}
 	}
-	if !protected || o.Retired { // Its owner may do anything with the name.
-		return false, nil
-	}
 
 	if entry, err := lookAt(ctx, o.Name); err != nil || !entry.exists {
+		return false, err
+	}
+	if o.Retired { // Its owner may do anything with the name.
+		return false, nil
+	}
+	if err := e.avoidTakenName(ctx, *o); err != nil || !protected {
 		return false, err
 	}
 	used, err := InUse(ctx, e.host, []string{o.Name}, e.uuid)
