@@ -223,6 +223,7 @@ func TestReplicaIsGivenUpForOneMergeThatFits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, limits := newHome(t), failMerges(t, 20*time.Second)
 			h.comeBack()
+			h.proposed = nil // The host has reported its image.
 			info, err := h.node.Libvirt.Inspect(t.Context(), "homed")
 			check.Must(t, err)
 			h.merges.short, h.merges.long = info.PID, -1
