@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
 // leftVolume is a leftGuest whose image is a logical volume. That is a link to a loop device, and a script in the place
@@ -208,4 +211,21 @@ func TestMountedDeviceIsNotSetAside(t *testing.T) {
 			t.Errorf("got %v, want a refusal: %t", err, mounted)
 		}
 	})
+}
+
+func TestVolumeIsWritableOnlyDuringItsRepair(t *testing.T) {
+	v := newLeftVolume(t)
+	header := qcow2.Header{ClusterBits: 16, Features: 1}.Bytes()
+	must(t, errors.Join(os.WriteFile(v.device, header, 0o600), v.setAside()))
+	v.changeOwn(func(o *Own) { o.Format = "qcow2" })
+	replaceForTest(t, &findEmulator, func(*virt.Host, context.Context, bool) (string, error) {
+		v.wantCheck(storageid.Present)
+		if readOnly, err := isReadOnly(t.Context(), v.device); readOnly || err != nil {
+			t.Errorf("got a read-only volume (%v), want one that QEMU can repair", err)
+		}
+		return "", errStepFailed
+	})
+	wantError(t, v.own().Prepare(t.Context(), v.h, v.uuid), errStepFailed.Error())
+	v.wantWritable(false)
+	v.wantCheck(storageid.Present)
 }

@@ -92,3 +92,28 @@ func TestNoHandoverOverAnotherTemplate(t *testing.T) {
 		})
 	}
 }
+
+func TestBaseIsFoundWhateverLibvirtCallsIt(t *testing.T) {
+	dir := t.TempDir()
+	overlay, base := dir+"/vda.own.qcow2", dir+"/web.hamgr-base"
+	check.Must(t, errors.Join(os.WriteFile(base, megabyte, 0o600),
+		os.WriteFile(overlay, qcow2.Header{BackingFile: base, BackingFormat: "raw"}.Bytes(), 0o600)))
+	for kind, source := range map[string]string{"file": "file='/web'", "block": "dev='/dev/vg/web'", "volume": "pool='vms' volume='web'"} {
+		domain, err := guestxml.Parse(`<domain><devices><disk type='file'><source file='` + overlay + `'/><target dev='vda'/>
+			<backingStore type='` + kind + `'><format type='raw'/><source ` + source + `/></backingStore></disk></devices></domain>`)
+		check.Must(t, err)
+		got, err := filesOf(image.Disk{Image: image.Image{Path: overlay, Format: "qcow2"}}, &domain.Devices.Disks[0])
+		if len(got) != 2 || got[1] != base {
+			t.Errorf("%s: got %q and %v, want the overlay and the set-aside image", kind, got, err)
+		}
+	}
+}
+
+func TestNoHandoverOfADeviceWithoutAnOverlay(t *testing.T) {
+	m := &Mirror{libvirt: &virt.Host{}}
+	m.libvirt.Images.Own = t.TempDir()
+	m.session.Volumes = []image.Disk{{Target: "vda", Image: image.Image{Path: "/dev/zvol/tank/web"}}}
+	if err := m.watchHandover(); err == nil {
+		t.Error("got a handover, want none for a device that has to be copied again")
+	}
+}
