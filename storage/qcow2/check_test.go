@@ -80,16 +80,18 @@ func TestCheckAgreesWithQEMU(t *testing.T) {
 
 // Each cluster that QEMU counts must be claimed, or a count that is too low would pass.
 func TestCheckNoticesEachMissingCount(t *testing.T) {
-	const luks = "qemu-img create -q -f qcow2 --object secret,id=s,data=x " +
-		"-o encrypt.format=luks,encrypt.key-secret=s,encrypt.iter-time=10 disk.qcow2 1M"
 	images := map[string][]byte{}
 	for _, name := range []string{"with a bitmap", "with snapshots", "compressed", "subclusters", "version 2"} {
 		_, images[name] = usedImage(t, qemuimg.Kinds[name])
 	}
 	_, images["with a data file"] = usedImage(t, "qemu-img create -q -f qcow2 -o data_file=data disk.qcow2 16M")
-	var err error
-	images["encrypted"], err = os.ReadFile(qemuimg.Create(t, t.TempDir(), luks))
-	check.Must(t, err)
+	// qemu-img fails to create such an image on a busy machine, because it times its derivation of the key.
+	encrypted := tinyImage()
+	be.PutUint64(encrypted[headerSize:], cryptoExtension<<32|16)
+	be.PutUint64(encrypted[headerSize+8:], 4*tinyCluster)
+	be.PutUint64(encrypted[headerSize+16:], tinyCluster)
+	clear(encrypted[3*tinyCluster:])
+	images["encrypted"] = encrypted
 
 	for name, image := range images {
 		check.Must(t, checkBytes(t, image))
@@ -159,8 +161,11 @@ func TestUnreadableImageIsNotCalledCorrupt(t *testing.T) {
 	}
 }
 
-func FuzzCheck(f *testing.F) {
-	const cluster = 512
+const tinyCluster = 512
+
+// tinyImage has a header, a refcount table and its block, and an L1 and an L2 table.
+func tinyImage() []byte {
+	const cluster = tinyCluster
 	image := make([]byte, 5*cluster)
 	copy(image, Header{
 		ClusterBits: 9, Size: cluster, L1Offset: 3 * cluster, L1Entries: 1, RefcountTableOffset: cluster, RefcountTableClusters: 1,
@@ -168,7 +173,11 @@ func FuzzCheck(f *testing.F) {
 	be.PutUint64(image[cluster:], 2*cluster)
 	copy(image[2*cluster:], bytes.Repeat([]byte{0, 1}, 5))
 	be.PutUint64(image[3*cluster:], copied|4*cluster)
-	f.Add(image)
+	return image
+}
+
+func FuzzCheck(f *testing.F) {
+	f.Add(tinyImage())
 	f.Fuzz(func(t *testing.T, image []byte) {
 		if err := checkBytes(t, image); err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("got %v for an image in memory, want a verdict", err)
