@@ -105,11 +105,11 @@ func TestFormOfTheReplicaOnTheHostWithTheImage(t *testing.T) {
 		"it was changed afterwards, and got its time back": {
 			blocks: 64, want: overlay, resync: protocol.ResyncChecksum, prepare: func(c ownSite) error {
 				modified := time.Unix(0, c.move.Files[0].Modified)
+				var renamed, now unix.Stat_t
+				must(t, unix.Stat(c.aside, &renamed))
 				check.Until(t, "the ctime has advanced", func() bool { // It can be as coarse as a clock tick.
-					var file, link unix.Stat_t
-					must(t, errors.Join(os.Chtimes(c.aside, time.Time{}, modified),
-						unix.Stat(c.aside, &file), unix.Lstat(c.move.Files[0].Path, &link)))
-					return file.Ctim.Nano() > link.Ctim.Nano()
+					must(t, errors.Join(os.Chtimes(c.aside, time.Time{}, modified), unix.Stat(c.aside, &now)))
+					return now.Ctim.Nano() > renamed.Ctim.Nano()
 				})
 				return nil
 			},

@@ -19,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
@@ -244,18 +245,18 @@ func TestImageEmptiedWhileItsReaderStartsKeepsItsReplica(t *testing.T) {
 	}
 }
 
-// loopDevice returns a block device with 1 MiB of data, and the file behind it.
-func loopDevice(t *testing.T) (device, file string) {
+// loopDevice returns a block device with 1 MiB of data.
+func loopDevice(t *testing.T) string {
 	check.NeedRoot(t)
-	file = t.TempDir() + "/lun"
+	file := t.TempDir() + "/lun"
 	writeRandom(t, file, 1)
 	out, err := exec.Command("losetup", "--find", "--show", file).Output()
 	check.Must(t, err)
-	device = strings.TrimSpace(string(out))
+	device := strings.TrimSpace(string(out))
 	t.Cleanup(func() {
 		check.Must(t, errors.Join(exec.Command("blockdev", "--setrw", device).Run(), exec.Command("losetup", "-d", device).Run()))
 	})
-	return device, file
+	return device
 }
 
 // useOverlay defines the guest with a new overlay on top of base.
@@ -272,11 +273,11 @@ func (s *offSite) useOverlay(path, base string) {
 
 // A start and hamgr grow refuse this guest, because they call image.CheckBasesOf.
 func TestOverlayOnAChangedVolumeIsNotCopied(t *testing.T) {
-	for name, changed := range map[string]bool{"unchanged": false, "overwritten": true} {
+	for name, changed := range map[string]bool{"unchanged": false, "replaced": true} {
 		t.Run(name, func(t *testing.T) {
 			s := newOffSite(t)
 			ctx, h := t.Context(), s.node.Libvirt
-			device, file := loopDevice(t)
+			device := loopDevice(t)
 			check.Must(t, h.Define(ctx, strings.Replace(s.xml, s.image, device, 1)))
 			info, err := h.Inspect(ctx, "g1")
 			check.Must(t, err)
@@ -290,9 +291,11 @@ func TestOverlayOnAChangedVolumeIsNotCopied(t *testing.T) {
 			s.useOverlay(overlay, device)
 			s.recordDisks()
 
-			if changed {
-				check.Must(t, os.WriteFile(file, bytes.Repeat([]byte("else"), 1<<18), 0o600))
-				s.shell("blockdev --flushbufs " + device)
+			if changed { // A loop device has no identifier, so the record gets that of another LUN.
+				record, err := image.LoadOwn(h, offUUID)
+				check.Must(t, err)
+				record.Images[0].ID.Label = "naa.6001405"
+				check.Must(t, durable.Record[image.OwnRecord](filepath.Join(h.Images.Own, "own", offUUID)).Store(record))
 			}
 			refusal := image.CheckBasesOf(ctx, h, "g1")
 			if (refusal != nil) != changed {
