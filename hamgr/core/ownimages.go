@@ -49,8 +49,8 @@ func imagesRecorded(_ *State, p *Protection, c Command) (Event, bool, error) {
 	if c.ImageHost == nil || c.ImageHost.Name == "" {
 		return Event{}, false, fmt.Errorf("%w: %s of %q lacks a host", ErrBadCommand, c.Kind, c.Domain)
 	}
-	others := slices.DeleteFunc(slices.Clone(p.ImageHosts), func(h ImageHost) bool { return h.Name == c.ImageHost.Name })
-	p.ImageHosts = append(others, *c.ImageHost)
+	p.ImageHosts = slices.DeleteFunc(slices.Clone(p.ImageHosts), func(h ImageHost) bool { return h.Name == c.ImageHost.Name })
+	p.ImageHosts = append(p.ImageHosts, *c.ImageHost)
 	slices.SortFunc(p.ImageHosts, func(a, b ImageHost) int { return cmp.Compare(a.Name, b.Name) })
 	return Event{}, false, nil
 }
