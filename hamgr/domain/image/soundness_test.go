@@ -9,9 +9,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/qmptest"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -103,6 +105,22 @@ func TestWhichImagesAreRepairedAndChecked(t *testing.T) {
 				t.Errorf("got %d repairs and %+v, want %d, and a check: %t", g.repairs, o, c.repairs, c.checked)
 			}
 		})
+	}
+}
+
+// Other guests may lie on the template too, so only the bases of hamgr's overlays are repaired.
+func TestTemplateOfAnOwnersImageIsNotRepaired(t *testing.T) {
+	g, dir := newExaminedGuest(t, false), realTempDir(t)
+	template, top := dir+"/template.qcow2", dir+"/clone.qcow2"
+	writeQcow2(t, template, "")
+	g.setFeatures(template, 1)
+	must(t, os.WriteFile(top, qcow2.Header{BackingFile: template, BackingFormat: "qcow2"}.Bytes(), 0o600))
+	domain, err := guestxml.Parse(`<domain><name>web</name><devices><disk type="file" device="disk">` +
+		`<driver type="qcow2"/><source file="` + top + `"/><target dev="vda"/></disk></devices></domain>`)
+	must(t, err)
+	err = repairBases(t.Context(), g.h, virt.Info{Name: "web", UUID: g.uuid, Domain: domain})
+	if err != nil || g.repairs != 0 {
+		t.Errorf("got %d repairs and %v, want none", g.repairs, err)
 	}
 }
 
