@@ -128,7 +128,11 @@ func TestRepairOutlastsItsCaller(t *testing.T) {
 	g := newExaminedGuest(t, true)
 	ctx, cancel := context.WithCancel(t.Context())
 	proceed := make(chan struct{})
-	g.during = func() error { cancel(); <-proceed; return nil }
+	g.during = func() error {
+		cancel()
+		check.Receive(t, proceed, "the repair may end")
+		return nil
+	}
 	wantError(t, g.own().Prepare(ctx, g.h, g.uuid), ErrRepairing.Error())
 	wantError(t, g.beginMerge(), errNotClosed.Error())
 	close(proceed)
