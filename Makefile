@@ -126,9 +126,11 @@ test-versions: lab-deps ## test on each supported Debian release; results go to 
 # build the hamgr that they test by another. The first packages take longest, and much of that is waiting: so three run at once.
 # LIMIT ends a package that hangs, and is far more than any needs, also on a busy machine: tests limit their own waits.
 LIMIT := 45m
+# vet reads a cgo package's sources in the clone that has built it first, which may be gone. This flag has each clone build its own.
+OWN_CGO := '-gcflags=./test/faultfs=-D=$(CURDIR)'
 test: test-deps ## run all deterministic tests, including failovers on test hosts
 	@test -z "$$(gofmt -l $(SOURCES))" || { gofmt -l $(SOURCES); echo "run gofmt -w on them"; exit 1; }
-	$(GO) vet -tags=$(TAGS),soak ./...
+	$(GO) vet -tags=$(TAGS),soak $(OWN_CGO) ./...
 	@$(GO) build -o $(OUT)/bin/ ./test/lab/cmd/lab && $(OUT)/bin/lab prepare
 	@PATH="$$PATH:$(CURDIR)/$(OUT)/bin" $(GO) run $(GOTESTSUM) --format pkgname --hide-summary skipped --jsonfile $(OUT)/test.json \
 	  --raw-command -- $(GO) test -json -vet=off -count=1 -p 3 -timeout $(LIMIT) ./test/testbed ./test/surface ./test/scale \
