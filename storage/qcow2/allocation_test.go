@@ -2,6 +2,8 @@ package qcow2
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"slices"
 	"testing"
 
@@ -32,6 +34,10 @@ func TestAllocation(t *testing.T) {
 			imageWithEntries(0, at|copied, 0, at, readsAsZero, at|compressed), 32 << 20,
 			[]Stored{{0, cluster, false}, {2 * cluster, cluster, false}, {3 * cluster, cluster, true}, {4 * cluster, cluster, false}},
 			[]uint64{at, 0, 0, 0, 0},
+		},
+		"compressed among subclusters": {
+			imageWithEntries(ExtendedL2, at|compressed, 0, at|compressed|copied, 0), 16 << 20,
+			[]Stored{{0, cluster, false}, {cluster, cluster, false}}, []uint64{0, 0},
 		},
 		"subclusters": {
 			imageWithEntries(ExtendedL2, at|copied, 0b0110, at|copied, 0, 0, 1<<63), 16 << 20,
@@ -72,5 +78,57 @@ func TestAllocationOfOtherFilesIsUnknown(t *testing.T) {
 		if _, err := ReadAllocation(image); err == nil {
 			t.Errorf("%s: got no error", name)
 		}
+	}
+}
+
+func TestAllocationNeedsAValidHeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		change patch
+		valid  bool
+	}{
+		"version 2 has no features": {patch{0: {versionless | 2}, atFeatures: {externalData}}, true},
+		"another format":            {patch{0: {version}}, false},
+		"tiny clusters":             {patch{16: {8}}, false},
+		"huge clusters":             {patch{16: {22}}, false},
+		"a huge level 1 table":      {patch{32: {maxTable/8 + 1}}, false},
+	} {
+		_, err := ReadAllocation(bytes.NewReader(c.change.apply(completeImage())))
+		if (err == nil) != c.valid || errors.Is(err, io.EOF) {
+			t.Errorf("%s: got %v, want a valid header: %t", name, err, c.valid)
+		}
+	}
+	if _, err := ReadAllocation(failingImage{bytes.NewReader(completeImage()), 0}); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("got %v, want the error of the read", err)
+	}
+}
+
+func TestAllocationKeepsOnlyATableThatWasRead(t *testing.T) {
+	image, reads := patch{atL1 + 8: {atKeys}}.apply(append(completeImage(), make([]byte, 1<<10)...)), 0
+	a, err := ReadAllocation(watchedImage{image, func(offset int64) error {
+		if reads++; offset == atKeys {
+			return io.ErrClosedPipe
+		}
+		return nil
+	}})
+	check.Must(t, err)
+	for i, step := range []struct {
+		offset, place uint64
+		reads         int
+		err           error
+	}{
+		{0, atData, 1, nil}, {0, atData, 0, nil}, {farAway, 0, 0, nil}, {a.tableSpan(), 0, 1, io.ErrClosedPipe}, {0, atData, 1, nil},
+	} {
+		reads = 0
+		if got, err := a.Place(step.offset); got != step.place || reads != step.reads || !errors.Is(err, step.err) {
+			t.Errorf("step %d: got %d and %v after %d reads, want %+v", i, got, err, reads, step)
+		}
+	}
+
+	noHole := func(_, _ uint64) bool { return false }
+	if err := a.Walk(noHole, func(Stored) error { return nil }); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("got %v, want the error of the read", err)
+	}
+	if err := a.Walk(noHole, func(Stored) error { return io.ErrShortWrite }); !errors.Is(err, io.ErrShortWrite) {
+		t.Errorf("got %v, want the caller's error", err)
 	}
 }
