@@ -279,8 +279,9 @@ func (g *jobGuest) move(host string) {
 	g.awaitOn(host, core.Protected)
 }
 
+// failOver first compares the replica. A failover discards the writes since the last checkpoint, and the comparison takes one.
 func (g *jobGuest) failOver() {
-	g.sh("hamgr failover $G --now --yes --timeout 2m")
+	g.sh("hamgr verify $G --rate 1000 && hamgr failover $G --now --yes --timeout 2m")
 	g.awaitOn("h2", core.Protected)
 }
 
@@ -296,11 +297,13 @@ func (g *jobGuest) leaveAndReturn() {
 	g.sh("write 3")
 }
 
-// checkCopies compares the guest with its replica, and has qemu-img check its files on h1.
+// checkCopies compares the guest with its replica, and has qemu-img check its files on h1. It stops the guest for that,
+// because QEMU keeps the counts in memory when it deletes a snapshot.
 func (g *jobGuest) checkCopies() {
 	if g.protected {
 		g.sh("hamgr verify $G --rate 1000")
 	}
+	g.sh("virsh destroy $G")
 	isOurs := func(path string) bool { return strings.Contains(path, strings.TrimSuffix(g.own, "qcow2")) }
 	_, err := g.b.CheckImages(g.t.Context(), "h1", isOurs, PoolDir(jobPool))
 	must(g.t, err)
