@@ -78,7 +78,15 @@ func TestPauseForAPivotDoesNotCrashQEMU(t *testing.T) {
 	socket, err := qmp.NewSocket(p.Ctx, p.Monitor)
 	must(t, err)
 	g := &bareGuest{ctx: p.Ctx, monitor: qmp.New(socket), state: libvirt.DOMAIN_RUNNING}
-	time.Sleep(3 * time.Second) // The firmware starts the disk.
+	check.Until(t, "the firmware has read from the disk", func() bool {
+		var disk struct {
+			Stats struct {
+				Reads uint64 `json:"rd_operations"`
+			}
+		}
+		must(t, g.monitor.Execute(p.Ctx, "query-blockstats", nil, &[]any{&disk}))
+		return disk.Stats.Reads > 0
+	})
 	job := map[string]any{"job-id": "job", "device": "disk", "target": "copy", "sync": "none"}
 	must(t, g.monitor.Execute(p.Ctx, "blockdev-mirror", job, nil))
 	favorThreads(t, p.PID)
@@ -88,7 +96,7 @@ func TestPauseForAPivotDoesNotCrashQEMU(t *testing.T) {
 			p.Stop()
 			t.Fatalf("pause %d: %s", pause, p.Says(err))
 		}
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond) // QEMU's threads have real-time priority, and would otherwise starve the host.
 	}
 	if jobs, err := unpausedJobs(g); len(jobs) != 1 {
 		t.Errorf("got the running jobs %q and %v, want one", jobs, err)
