@@ -373,11 +373,14 @@ var queryBase = func(ctx context.Context, h guestHost, name, target string) (s b
 	return s, err
 }
 
+// qemuPID is virt.QEMUPID. Tests replace it.
+var qemuPID = virt.QEMUPID
+
 // checkSound returns nil if the QEMU of a domain may merge the overlay into the guest's own image.
 func (o ownOverlay) checkSound(ctx context.Context, h *virt.Host, uuid, domain string) error {
 	base, err := queryBase(ctx, h, domain, o.target)
 	if err == nil {
-		err = o.checkOpenIn(ctx, virt.QEMUPID(domain))
+		err = o.checkOpenIn(ctx, qemuPID(domain))
 	}
 	if err != nil {
 		return err
