@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 var baseTime = time.Date(2026, 3, 4, 5, 6, 7, 123456789, time.UTC)
@@ -226,4 +228,18 @@ func TestGuestCanContinueFromItsChangedBase(t *testing.T) {
 	if kept, _ := filepath.Glob(g.disk.Image.Path); len(kept) != 1 {
 		t.Error("got no overlay, want it kept")
 	}
+}
+
+func TestAdviceForAChangedVolume(t *testing.T) {
+	wantError(t, &BaseChangedError{Base: "/dev/vg/web-hamgr-base"}, "run lvchange -pr /dev/vg/web-hamgr-base")
+}
+
+func TestUnreadableRecordOfABaseIsNotMissing(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		interceptAlso(unix.SYS_GETXATTR, "attribute", 0)
+		g := newOverlaidGuest(t)
+		calls.failing(t, inject.Call{Name: "attribute", Path: g.disk.Image.Path}, func() {
+			wantError(t, g.check().Unknown, "read the record of the base")
+		})
+	})
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"libvirt.org/go/libvirt"
@@ -417,6 +418,75 @@ func TestOverlayOnAShareIsMergedOrGivenUp(t *testing.T) {
 			if slices.Contains(merged, g.disk.Image.Path) != (c.err == "") || !advanced || record.Merging != c.excused {
 				t.Errorf("got %q as merged, progress: %t and %+v", merged, advanced, record)
 			}
+		})
+	}
+}
+
+func TestNothingIsMergedByAQEMUThatHasReadADirtyImage(t *testing.T) {
+	replaceBaseState(t, baseState{dirty: true})
+	t.Run("an own image", func(t *testing.T) {
+		g := newReturnedGuest(t)
+		g.withQEMU()
+		wantError(t, g.runReturn(t.Context(), 0), errNotClosed.Error())
+		g.wantUntouchedImage()
+	})
+	t.Run("a shared image", func(t *testing.T) {
+		g := newOverlaidGuest(t)
+		_, err := mergeShared(t.Context(), g.host, "mover", "u", []Disk{g.disk}, func() {})
+		wantError(t, err, errNotClosed.Error())
+	})
+}
+
+func TestNoJobUnlessQEMUCanWriteToTheImage(t *testing.T) {
+	for want, change := range map[string]func(*returnedGuest){
+		ErrRepairing.Error(): func(g *returnedGuest) { g.changeOwn(func(o *Own) { o.Repairing = true }) },
+		"is a directory":     func(g *returnedGuest) { makeUnreadable(g.t, appArmorProfiles+"/libvirt-"+g.note.UUID+filesOfProfile) },
+	} {
+		t.Run(want, func(t *testing.T) {
+			replaceForTest(t, &appArmorProfiles, t.TempDir())
+			g := startOnLoan(t)
+			q := newMergingQEMU(t, g.host, g.Domain, g.note.Overlay, g.own.Path)
+			change(g)
+			wantError(t, g.runReturn(t.Context(), 0), want)
+			q.wantSteps(t, "")
+		})
+	}
+}
+
+func TestLimitIncludesTheWaitForAnotherMerge(t *testing.T) {
+	unlock, err := lockMerges(t.Context(), t.Name())
+	must(t, err)
+	defer unlock()
+	synctest.Test(t, func(t *testing.T) {
+		wantError(t, Return{UUID: t.Name(), Limit: time.Minute}.Run(t.Context(), nil), "wait for the merge")
+	})
+}
+
+func TestMergeGetsMoreTimeForItsPivot(t *testing.T) {
+	replaceForTest(t, &diskStateOf, func(context.Context, *virt.Host, string, string) (diskState, error) { return diskState{}, nil })
+	for name, c := range map[string]struct {
+		pivots bool
+		late   time.Duration
+		want   error
+	}{
+		"it is still copying": {false, pivotAllowance / 2, ErrTooLong},
+		"its pivot is slow":   {true, pivotAllowance / 2, errStepFailed},
+		"its pivot hangs":     {true, pivotAllowance * 2, ErrTooLong},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newReturnedGuest(t)
+			overlays, err := ownOverlays(t.Context(), g.host, g.inspect())
+			must(t, err)
+			synctest.Test(t, func(t *testing.T) {
+				r := Return{Guest: "mover", UUID: g.note.UUID, Commit: func(_ string, beforePivot func() error, _ func()) error {
+					if c.pivots {
+						must(t, beforePivot())
+					}
+					time.Sleep(time.Minute + c.late)
+					return errStepFailed
+				}}
+				wantError(t, r.merge(t.Context(), g.host, overlays[0], time.Now().Add(time.Minute)), c.want.Error())
+			})
 		})
 	}
 }

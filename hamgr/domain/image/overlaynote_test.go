@@ -323,3 +323,58 @@ func TestImageStaysAsideWhileTheGuestsDiskIsUnknown(t *testing.T) {
 	_, err := os.Stat(g.own.Path)
 	wantError(t, err, "no such file")
 }
+
+// The owner has defined the image as the volume vms/mover.img.
+func TestNameOfAnImageAfterItsMerge(t *testing.T) {
+	const volume, path, aside = "vms/mover.img", "mover.img", "mover.img.hamgr-base"
+	for name, c := range map[string]struct {
+		known, defined string // by the QEMU that has merged, and when the merge is settled
+		running        bool
+		want, file     string
+	}{
+		"off":                             {aside, aside, false, volume, path},
+		"off, with another of its names":  {aside, path, false, volume, path},
+		"running with the owner's path":   {path, path, true, path, path},
+		"running with the set-aside name": {aside, aside, true, aside, aside},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := newReturnedGuest(t)
+			full := map[string]string{volume: volume, path: g.own.Path, aside: g.own.Aside}
+			g.changeOwn(func(o *Own) { o.Source = volume })
+			g.note.Base = full[c.known]
+			g.crashAt(stageSwitched)
+			if g.define(full[c.defined], "raw"); c.running {
+				must(t, g.Create())
+			}
+			must(t, SettleMerges(t.Context(), g.host))
+
+			g.left().wantFiles(c.file)
+			r, err := loadRecord(recordPath(g.host, "mover"))
+			must(t, err)
+			if got := namesIn(g.inspectDefinition())["vda"]; got != full[c.want] || r.Disks["vda"].Path != full[c.file] {
+				t.Errorf("got %s in the definition and %+v in the record, want %s and %s", got, r.Disks, c.want, c.file)
+			}
+		})
+	}
+}
+
+func TestMergeSparesDisksThatTheOwnerHasRedefined(t *testing.T) {
+	g := newReturnedGuest(t)
+	g.crashAt(stageSwitched)
+	g.define("/other", "raw")
+	g.left().defineWith("</devices>", fileDisk("vdb", g.own.Aside)+"</devices>")
+	must(t, g.settleBeforeStart())
+	if got := namesIn(g.inspectDefinition()); got["vda"] != "/other" || got["vdb"] != g.own.Aside {
+		t.Errorf("got the disks %q, want them unchanged", got)
+	}
+}
+
+func TestStartWithoutAMergeDoesNotWaitForTheRecordOfOwnImages(t *testing.T) {
+	g := newReturnedGuest(t)
+	must(t, g.Destroy())
+	must(t, editOwn(t.Context(), g.host, g.note.UUID, func(*ownEdit) error {
+		settled := make(chan error, 1)
+		go func() { settled <- g.settleBeforeStart() }()
+		return check.Receive(t, settled, "the guest may start")
+	}))
+}

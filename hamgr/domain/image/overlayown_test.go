@@ -36,6 +36,9 @@ func TestGuestWithNothingToMerge(t *testing.T) {
 			if plan, err := PlanReturn(t.Context(), g.host, g.inspect()); len(plan) > 0 || err != nil {
 				t.Errorf("got %+v and %v, want no plan", plan, err)
 			}
+			if want := PathOf(&g.inspect().Domain.Devices.Disks[0]) == g.note.Overlay; HasOwnOverlay(g.host, g.inspect()) != want {
+				t.Errorf("got a possible overlay on its own image: %t, want %t", !want, want)
+			}
 		})
 	}
 }
@@ -48,6 +51,7 @@ func TestOnlyTheRunningGuestItselfReturns(t *testing.T) {
 	g.becomeStandby()
 	must(t, g.runReturn(t.Context(), 0))
 	must(t, errors.Join(g.Destroy(), g.runReturn(t.Context(), 0)))
+	must(t, MergeIntoOwn(t.Context(), g.host, "mover", "namesake", nil))
 	g.wantMergesUnlocked()
 
 	if plan, err := PlanReturn(t.Context(), g.host, g.inspect()); len(plan) != 1 {
@@ -230,4 +234,37 @@ func TestGuestContinuesFromItsChangedImageUnderItsName(t *testing.T) {
 			g.wantDisk(false)
 		})
 	}
+}
+
+func TestNoPlanForADamagedImageOrATakenName(t *testing.T) {
+	g := newReturnedGuest(t)
+	g.left().restoreBackup()
+	_, err := PlanReturn(t.Context(), g.host, g.inspect())
+	wantError(t, err, errNameTaken.Error())
+
+	g.changeOwn(func(o *Own) { o.Damage = "bad" })
+	_, err = PlanReturn(t.Context(), g.host, g.inspect())
+	wantError(t, err, "is damaged")
+}
+
+func TestBaseWithoutASourceHasItsNameFromTheOverlay(t *testing.T) {
+	g := newReturnedGuest(t)
+	i := g.inspect()
+	i.Domain.Devices.Disks[0].BackingStore = new(libvirtxml.DomainDiskBackingStore)
+	if got, err := ownOverlays(t.Context(), g.host, i); len(got) != 1 || got[0].known != g.own.Aside {
+		t.Errorf("got %+v and %v, want an overlay on %s", got, err, g.own.Aside)
+	}
+}
+
+func TestOnlyASetAsideBaseIsAnOwnImage(t *testing.T) {
+	g := newReturnedGuest(t)
+	g.changeOwn(func(o *Own) { o.IsAside = false })
+	if o, err := readOverlayOf(t.Context(), g.host, g.inspect(), "vda", g.note.Overlay); o.own != (Own{}) || err != nil {
+		t.Errorf("got %+v and %v, want no own image", o.own, err)
+	}
+
+	t.Log("A disk without a base does not depend on the record of the own images.")
+	writeQcow2(t, g.note.Overlay, "")
+	makeUnreadable(t, string(ownFile(g.host, g.note.UUID)))
+	must(t, CheckOverlays(t.Context(), g.host, g.inspect()).Unknown)
 }

@@ -130,8 +130,9 @@ func TestGuestCanBeReleasedAfterEachFailedCall(t *testing.T) {
 // guestWithJobs has the running jobs "merge" and "backup", and the job "held", which its user has paused.
 type guestWithJobs struct {
 	*busyGuest
-	paused map[string]bool
-	calls  int // until the daemon dies, if that is positive
+	paused  map[string]bool
+	calls   int   // until the daemon dies, if that is positive
+	failure error // is returned for that call instead
 }
 
 func newGuestWithJobs(t *testing.T) *guestWithJobs {
@@ -148,6 +149,9 @@ func (g *guestWithJobs) QemuMonitorCommand(text string, _ libvirt.DomainQemuMoni
 		g.paused[request.Arguments.ID] = request.Execute == "job-pause"
 	}
 	if g.calls--; g.calls == 0 {
+		if g.failure != nil {
+			return "", g.failure
+		}
 		runtime.Goexit()
 	}
 	var jobs []map[string]any
@@ -184,6 +188,18 @@ func TestNoJobRunsWhileAGuestIsBeingPaused(t *testing.T) {
 				}
 			})
 			daemon.Wait()
+			must(t, errors.Join(resume(g), g.wantJobsAsBefore()))
+			g.wantReleased(libvirtxml.DomainDiskIOTune{}, true)
+		})
+	}
+}
+
+func TestFailedCommandToAJobIsReported(t *testing.T) {
+	for call := range 7 {
+		t.Run(fmt.Sprint("command ", call+1), func(t *testing.T) {
+			g := newGuestWithJobs(t)
+			g.calls, g.failure = call+1, errStepFailed
+			wantError(t, whilePaused(g, func() error { return errNotCaughtUp }), errStepFailed.Error())
 			must(t, errors.Join(resume(g), g.wantJobsAsBefore()))
 			g.wantReleased(libvirtxml.DomainDiskIOTune{}, true)
 		})
