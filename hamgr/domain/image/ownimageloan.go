@@ -263,7 +263,8 @@ func basesIn(h *virt.Host, t guestxml.Tree) (bases []definedBase) {
 			continue
 		}
 		named := slices.DeleteFunc(slices.Clone(r.Images), func(o Own) bool { return !o.IsAside || o.Name == "" || !o.Is(nameOf(source)) })
-		if len(named) > 1 { // The disk has had several images of that name.
+		// The disk may have had several images of that name. An overlay on a share lies on one that is not set aside.
+		if len(named) > 1 || len(named) == 1 && filepath.Base(overlay) == overlayName(targetOf(source)) {
 			o, _ := readOverlay(context.Background(), "", "", overlay)
 			named = slices.DeleteFunc(named, func(own Own) bool { return own.Aside != o.base })
 		}
@@ -272,6 +273,14 @@ func basesIn(h *virt.Host, t guestxml.Tree) (bases []definedBase) {
 		}
 	}
 	return bases
+}
+
+// targetOf returns the target of the <disk> element that contains e.
+func targetOf(e *etree.Element) string {
+	for e.Tag != "disk" {
+		e = e.Parent()
+	}
+	return virt.TargetDev(e)
 }
 
 // withAside calls edit with the set-aside image of that name.

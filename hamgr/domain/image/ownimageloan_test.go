@@ -27,11 +27,22 @@ func (g *returnedGuest) left() leftGuest {
 // offOnItsOverlay returns a guest that is off, and whose definition has the set-aside name below its overlay.
 func offOnItsOverlay(t *testing.T) *returnedGuest {
 	g := newReturnedGuest(t)
-	text, tree, err := g.host.ReadDefinition(t.Context(), "mover")
-	must(t, err)
-	SetSource(tree.Devices("disk")[0], Image{Path: g.note.Overlay, Format: "qcow2"}, Image{Path: g.own.Aside, Format: "raw", Inode: 1})
-	must(t, errors.Join(g.Destroy(), g.host.Redefine(t.Context(), "mover", text, tree.String())))
+	must(t, g.Destroy())
+	g.defineChain(g.note.Overlay, g.own.Aside)
 	return g
+}
+
+// defineChain defines the guest's disk as qcow2 files on top of a raw one.
+func (g *returnedGuest) defineChain(paths ...string) {
+	var chain []Image
+	for _, path := range paths {
+		chain = append(chain, Image{Path: path, Format: "qcow2", Inode: 1})
+	}
+	chain[len(chain)-1].Format = "raw"
+	text, tree, err := g.host.ReadDefinition(g.t.Context(), "mover")
+	must(g.t, err)
+	SetSource(diskIn(tree, "vda"), chain[0], chain[1:]...)
+	must(g.t, g.host.Redefine(g.t.Context(), "mover", text, tree.String()))
 }
 
 func (g *returnedGuest) lend() *Loan {
@@ -49,10 +60,15 @@ func startOnLoan(t *testing.T) *returnedGuest {
 	return g
 }
 
-func (g *returnedGuest) wantBase(want string) {
+// wantBase checks the backing files in the guest's definition.
+func (g *returnedGuest) wantBase(want ...string) {
 	g.t.Helper()
-	if got := SourceName(sourcesOf(g.inspectDefinition())[1]); got != want {
-		g.t.Errorf("got %s below the overlay, want %s", got, want)
+	var got []string
+	for _, source := range guestxml.Build("domain", g.inspectDefinition()).FindElements("//backingStore/source") {
+		got = append(got, nameOf(source))
+	}
+	if !slices.Equal(got, want) {
+		g.t.Errorf("got the backing files %q, want %q", got, want)
 	}
 }
 
@@ -323,6 +339,20 @@ func TestStoppedGuestIsNotDefinedOnTopOfAnotherImage(t *testing.T) {
 	g.wantBase(g.own.Aside)
 
 	must(t, os.Remove(g.own.Path))
+	g.lend().End(t.Context())
+	g.wantBase(g.own.Path)
+}
+
+// The owner has chosen a restored backup, and has protected the guest with --overlay.
+func TestOverlayOnANewImageOfThatNameKeepsItsBase(t *testing.T) {
+	g := offOnItsOverlay(t)
+	g.left().restoreBackup()
+	overlay := filepath.Join(filepath.Dir(g.note.Overlay), overlayName("vda"))
+	writeQcow2(t, overlay, g.own.Path)
+	g.defineChain(overlay, g.own.Path)
+
+	g.left().tidy(true)
+	g.wantBase(g.own.Path)
 	g.lend().End(t.Context())
 	g.wantBase(g.own.Path)
 }
