@@ -357,6 +357,16 @@ func TestOverlayOnANewImageOfThatNameKeepsItsBase(t *testing.T) {
 	g.wantBase(g.own.Path)
 }
 
+func TestImageBelowAnExternalSnapshotAvoidsATakenName(t *testing.T) {
+	g, snapshot := offOnItsOverlay(t), realTempDir(t)+"/mover.snapshot"
+	writeQcow2(t, snapshot, g.note.Overlay)
+	g.defineChain(snapshot, g.note.Overlay, g.own.Path)
+	g.left().replicate(Disk{Target: "vda", Image: Image{Path: snapshot, Format: "qcow2"}}) // This retires the image.
+	g.left().restoreBackup()
+	g.left().tidy(true)
+	g.wantBase(g.note.Overlay, g.own.Aside)
+}
+
 // virsh start opens whatever has the owner's name.
 func TestGuestOnTopOfAnotherImageIsNotReplicated(t *testing.T) {
 	g := startOnLoan(t)

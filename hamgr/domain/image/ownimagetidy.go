@@ -78,10 +78,8 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	if entry, err := lookAt(ctx, o.Name); err != nil || !entry.exists {
 		return false, err
 	}
-	if o.Retired { // Its owner may do anything with the name.
-		return false, nil
-	}
-	if err := e.avoidTakenName(ctx, *o); err != nil || !protected {
+	// A retired image may still lie below an external snapshot, but its owner may do anything with the name.
+	if err := e.avoidTakenName(ctx, *o); err != nil || !protected || o.Retired {
 		return false, err
 	}
 	used, err := InUse(ctx, e.host, []string{o.Name}, e.uuid)
