@@ -367,6 +367,20 @@ func TestImageBelowAnExternalSnapshotAvoidsATakenName(t *testing.T) {
 	g.wantBase(g.note.Overlay, g.own.Aside)
 }
 
+// tar and rsync replace a link instead of writing to its target.
+func TestStoppedGuestAvoidsALinkThatHasBeenReplaced(t *testing.T) {
+	g, link := offOnItsOverlay(t), t.TempDir()+"/link"
+	must(t, os.Symlink(g.own.Name, link))
+	g.changeOwn(func(o *Own) { o.Path, o.Source = link, link })
+	g.lend().End(t.Context())
+	g.left().tidy(true)
+	g.wantBase(link)
+
+	must(t, os.Rename(writeImage(t, link+".restored"), link))
+	g.left().tidy(true)
+	g.wantBase(g.own.Aside)
+}
+
 // virsh start opens whatever has the owner's name.
 func TestGuestOnTopOfAnotherImageIsNotReplicated(t *testing.T) {
 	g := startOnLoan(t)

@@ -75,11 +75,12 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 		}
 	}
 
-	if entry, err := lookAt(ctx, o.Name); err != nil || !entry.exists {
-		return false, err
+	entry, err := lookAt(ctx, o.Name)
+	if entry.exists || o.Path != o.Name && o.resolve(ctx, o.Path).State == storageid.Changed { // Path may be a link.
+		err = errors.Join(err, e.avoidTakenName(ctx, *o))
 	}
 	// A retired image may still lie below an external snapshot, but its owner may do anything with the name.
-	if err := e.avoidTakenName(ctx, *o); err != nil || !protected || o.Retired {
+	if err != nil || !entry.exists || !protected || o.Retired {
 		return false, err
 	}
 	used, err := InUse(ctx, e.host, []string{o.Name}, e.uuid)
