@@ -67,6 +67,8 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 
 	if !renamed {
 		switch {
+		case e.isOnLoan(*o): // This precedes the look at the name, which may fail.
+			return false, nil
 		case o.resolve(ctx, o.Name).State == storageid.Present:
 			return false, e.tidyInPlace(ctx, o, protected)
 		case !protected && o.resolve(ctx, o.Aside).State == storageid.Gone: // Its owner has deleted it.
@@ -95,12 +97,9 @@ func (e *ownEdit) isReleased(ctx context.Context, o Own) bool {
 	return o.Check(ctx).State == storageid.Changed || !readOnly && len(above) == 0 && err == nil && unknown == nil
 }
 
-// tidyInPlace is tidyAside for an image that has the owner's name. Unless an overlay needs it, or it is on loan, its owner
+// tidyInPlace is tidyAside for an image that has the owner's name without a loan. Unless an overlay needs it, its owner
 // has renamed it, or a start from it could not be recorded.
 func (e *ownEdit) tidyInPlace(ctx context.Context, o *Own, protected bool) error {
-	if e.isOnLoan(*o) {
-		return nil
-	}
 	above, err := OverlaysOn(ctx, e.host, e.uuid, *o)
 	if err != nil {
 		return err

@@ -109,3 +109,16 @@ func TestShortStallDoesNotCostTheRecord(t *testing.T) {
 	must(t, g.setAside())
 	g.wantAside()
 }
+
+func TestLentImageIsNotMistakenForAnotherFile(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		g := offOnItsOverlay(t)
+		defer g.lend().End(t.Context())
+		calls.failing(t, inject.Call{Name: "statx", Path: g.own.Name}, func() {
+			if taken, _ := g.left().tryTidy(g.host, true); len(taken) > 0 {
+				t.Errorf("got %+v, want no name to be reported", taken)
+			}
+		})
+		g.wantBase(g.own.Path) // QEMU is about to open it.
+	})
+}
