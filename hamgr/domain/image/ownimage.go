@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -316,18 +317,27 @@ func describeOwn(ctx context.Context, disk *libvirtxml.DomainDisk, d Disk) (o Ow
 	if err := o.identify(ctx); err != nil {
 		return o, fmt.Errorf("identify the image of disk %s: %w", d.Target, err)
 	}
-	if o.Unfit = o.unfitness(); o.Unfit == "" && o.Format == "qcow2" && hasDataFile(ctx, o.Path) {
+	if o.Unfit = o.unfitness(); o.Unfit != "" || o.Format != "qcow2" {
+		return o, nil
+	}
+	switch external, err := hasDataFile(ctx, o.Path); {
+	case err != nil:
+		return o, fmt.Errorf("read the header of the image of disk %s: %w", d.Target, err)
+	case external:
 		o.Unfit = "its data is in another file"
 	}
 	return o, nil
 }
 
-// hasDataFile reports whether a qcow2 image is known to keep its data in an external file.
-func hasDataFile(ctx context.Context, path string) bool {
-	found, _ := storageid.Call(ctx, path, func() (bool, error) {
+// hasDataFile reports whether a qcow2 image keeps its data in an external file.
+func hasDataFile(ctx context.Context, path string) (bool, error) {
+	found, err := storageid.Call(ctx, path, func() (bool, error) {
 		return readImage(path, func(f *os.File) (bool, error) { return qcow2.HasDataFile(f) })
 	})
-	return found
+	if errors.Is(err, io.EOF) { // It is too short for a header that has this feature.
+		return false, nil
+	}
+	return found, err
 }
 
 // identify sets the fields that follow from what Path leads to.

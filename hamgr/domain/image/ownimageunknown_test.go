@@ -12,6 +12,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/inject"
 )
 
@@ -120,5 +121,21 @@ func TestLentImageIsNotMistakenForAnotherFile(t *testing.T) {
 			}
 		})
 		g.wantBase(g.own.Path) // QEMU is about to open it.
+	})
+}
+
+func TestUnreadableHeaderDoesNotHideADataFile(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		interceptAlso(unix.SYS_PREAD64, "read", -1)
+		h, path := recordHost(t), realTempDir(t)+"/web.qcow2"
+		must(t, os.WriteFile(path, qcow2.Header{Features: 1 << 2}.Bytes(), 0o600))
+		session := func() error {
+			return recordSession(t, h, fileDisk("vda", path), Disk{Target: "vda", Image: Image{Path: path, Format: "qcow2"}})
+		}
+		must(t, session())
+		calls.failing(t, inject.Call{Name: "read", Path: path}, func() { wantError(t, session(), "input/output error") })
+		if got := recordedImages(t, h, "u"); len(got) != 1 || got[0].Unfit == "" {
+			t.Errorf("got %+v, want an image on which no overlay can lie", got)
+		}
 	})
 }
