@@ -164,7 +164,7 @@ func (o Own) CheckNameFree(ctx context.Context, uuid string) error {
 		return nil
 	}
 	entry, err := lookAt(ctx, o.Name)
-	if err == nil && entry.exists && entry.target != placeholderFor(uuid) && !o.isLent(ctx) {
+	if entry.exists && entry.target != placeholderFor(uuid) && !o.isLent(ctx) {
 		return fmt.Errorf("%s: %w", o.Name, errNameTaken)
 	}
 	return err

@@ -60,7 +60,7 @@ func AwaitSetAside(ctx context.Context, aside string) {
 
 // isLent reports whether a set-aside image is known to have the owner's name at the moment.
 func (o Own) isLent(ctx context.Context) bool {
-	if !o.IsAside || o.Name == "" {
+	if !o.IsAside {
 		return false
 	}
 	entry, err := lookAt(ctx, o.Aside)
@@ -70,7 +70,7 @@ func (o Own) isLent(ctx context.Context) bool {
 // AtEitherName calls read with the name that a set-aside image has. It repeats that if a loan begins or ends meanwhile.
 func AtEitherName[T any](ctx context.Context, o Own, read func(path string) (T, error)) (T, error) {
 	result, err := read(o.Aside)
-	if !errors.Is(err, fs.ErrNotExist) || o.Name == "" {
+	if !errors.Is(err, fs.ErrNotExist) {
 		return result, err
 	}
 	switch answer := o.resolve(ctx, o.Name); {
@@ -87,7 +87,7 @@ func AtEitherName[T any](ctx context.Context, o Own, read func(path string) (T, 
 // find is resolve for both names of a set-aside image.
 func (o Own) find(ctx context.Context) storageid.Answer {
 	answer := o.resolve(ctx, o.Aside)
-	if answer.State == storageid.Present || o.Name == "" {
+	if answer.State == storageid.Present {
 		return answer
 	}
 	if lent := o.resolve(ctx, o.Name); lent.State == storageid.Present || errors.Is(lent.Err, storageid.ErrStalled) {

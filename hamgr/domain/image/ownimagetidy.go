@@ -147,7 +147,7 @@ func (e *ownEdit) tidySecondName(ctx context.Context, o *Own) error {
 // noteLink converts the record of an image that level 14 has given its name back. That kept Aside for the link. The link
 // is never removed, because the header of an external snapshot may name it.
 func (o *Own) noteLink(ctx context.Context) error {
-	if o.Aside == "" || o.Name == "" || o.resolve(ctx, o.Name).State != storageid.Present {
+	if o.Aside == "" || o.resolve(ctx, o.Name).State != storageid.Present {
 		return nil
 	}
 	entry, err := lookAt(ctx, o.Aside)
