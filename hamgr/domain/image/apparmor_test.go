@@ -58,3 +58,15 @@ func TestOnlyAMissingAppArmorProfileNeedsNoChange(t *testing.T) {
 		}
 	}
 }
+
+func TestProfileStaysAsItIsIfNoRuleCanBeAdded(t *testing.T) {
+	dir := t.TempDir()
+	replaceForTest(t, &appArmorProfiles, dir)
+	for _, c := range []struct{ rules, image, err string }{
+		{"profile g {\n}\n", dir + "/missing", "no such file"}, {"# no profile\n", dir, ""},
+	} {
+		must(t, os.WriteFile(dir+"/libvirt-u", []byte(c.rules), 0o600))
+		wantError(t, allowReadsInAppArmor(t.Context(), "u", c.image, "aside"), c.err)
+		leftGuest{T: t}.wantData(dir+"/libvirt-u", c.rules)
+	}
+}

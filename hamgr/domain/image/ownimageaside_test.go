@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -67,6 +69,7 @@ func TestWhenAGuestHasLeftItsImage(t *testing.T) {
 		"a share, and a copy":                   {shared, fileDisk("vda", onReplica), false, true},
 		"a share, and another disk on a copy":   {shared, fileDisk("vdb", onReplica), false, false},
 		"a share, and an overlay":               {shared, fileDisk("vda", "/disks/g/7/vda.qcow2"), false, false},
+		"a share, and its own overlay here":     {shared, fileDisk("vda", "/disks/g/7/"+storage.OwnOverlayName("vda")), true, false},
 		"a share, and a namesake of a copy":     {shared, fileDisk("vda", "/vms/web/vda.raw"), false, false},
 		"a share that looks like a copy":        {shared, fileDisk("vda", shared.Path), false, false},
 	} {
@@ -186,20 +189,15 @@ func TestLockOnAnImageWithoutAMergeIsNoError(t *testing.T) {
 }
 
 func TestSetAsideImageSurvivesACopyOfItsStorage(t *testing.T) {
-	copyStorage := func(g leftGuest) {
-		o := g.own()
-		must(g.T, os.Rename(writeImage(g.T, g.path+".new"), o.Aside))
-		must(g.T, os.Chtimes(o.Aside, time.Time{}, time.Unix(0, o.Version.Modified)))
-	}
 	t.Run("a merge", func(t *testing.T) {
 		g := asideFile(t)
-		copyStorage(g)
+		must(t, g.copyImage())
 		must(t, g.beginMerge())
 		g.wantCheck(storageid.Present)
 	})
 	t.Run("a start", func(t *testing.T) {
 		g := asideFile(t)
-		copyStorage(g)
+		must(t, g.copyImage())
 		must(t, g.reclaim())
 		g.wantData(g.path, "data")
 	})
@@ -417,6 +415,142 @@ func TestSetAsideNameBelongsToOneImage(t *testing.T) {
 			g.wantCheck(storageid.Present)
 			if images := recordedImages(t, g.h, g.uuid); len(images) != 1 {
 				t.Errorf("got %+v, want only the image that exists", images)
+			}
+		})
+	}
+}
+
+// lockAsQEMU holds a lock on an image until the test ends.
+func lockAsQEMU(t *testing.T, path string) {
+	f, err := os.Open(path)
+	must(t, err)
+	t.Cleanup(func() { f.Close() })
+	must(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_RDLCK}))
+}
+
+func TestLaterChecksDoNotOverruleThisHostsGuests(t *testing.T) {
+	g := leftFile(t)
+	g.changeOwn(func(o *Own) { o.Shared, o.Block = true, true })
+	d := g.runsFrom(onReplica)
+	d.UsedElsewhere = func(context.Context, Own) (bool, error) { return false, nil }
+	wantError(t, SetAside(t.Context(), withoutLibvirt(t, g.h), g.uuid, d), virt.ErrClosed.Error())
+	defineNeighbour(t, g.h, fileDisk("vda", g.path))
+	wantError(t, SetAside(t.Context(), g.h, g.uuid, d), ErrImageInUse.Error())
+}
+
+func TestSettingAsideKeepsTheRecordOfOtherDisks(t *testing.T) {
+	g := leftFile(t)
+	other := Own{Target: "vdb", Path: "/data", Aside: "/data.hamgr-base", IsAside: true}
+	must(t, errors.Join(ownFile(g.h, g.uuid).Store(OwnRecord{Images: []Own{g.own(), other}}), g.setAside()))
+	if got := recordedImages(t, g.h, g.uuid)[1]; !got.IsAside || got.Retired {
+		t.Errorf("got %+v, want %+v", got, other)
+	}
+}
+
+func TestLinkOfAnEarlierReleaseStaysRecorded(t *testing.T) {
+	for name, do := range map[string]func(leftGuest) error{
+		"the guest leaves": leftGuest.setAside, "a merge is completed again": leftGuest.giveBack, "the guest starts": leftGuest.reclaim,
+		"the disk is detached": func(g leftGuest) error { g.tidy(true); g.replicate(); return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			link := g.giveBackWithALink()
+			must(t, do(g))
+			if got := recordedImages(t, g.h, g.uuid); len(got) != 1 || got[0].Link != link {
+				t.Errorf("got %+v, want the link %s", got, link)
+			}
+		})
+	}
+}
+
+// A reboot removes a link in /dev, which a snapshot may need again.
+func TestNameOfAMissingLinkIsNotUsed(t *testing.T) {
+	g := leftFile(t)
+	g.changeOwn(func(o *Own) { o.Link = g.path + ".hamgr-base" })
+	must(t, g.setAside())
+	g.wantFiles("web.img.hamgr-base-2")
+}
+
+func TestMissingFileHasNoVersion(t *testing.T) {
+	if got := versionOfFile(t.Context(), t.TempDir()+"/missing"); got != (storage.FileVersion{}) {
+		t.Errorf("got %+v, want nothing", got)
+	}
+}
+
+func TestRepairCountsUntilAMergeWrites(t *testing.T) {
+	bothWays(t, "it writes", func(t *testing.T, writes bool) {
+		g := asideFile(t)
+		g.changeOwn(func(o *Own) { o.Repaired = o.Version })
+		must(t, errors.Join(g.beginMerge(), os.Rename(g.own().Aside, g.path))) // The name is lent during a merge.
+		if writes {
+			must(t, os.Truncate(g.path, 1))
+		}
+		must(t, EndMerge(t.Context(), g.h, g.uuid, "vda"))
+		if o := g.own(); o.Merging || (o.Repaired == wire.BaseVersion{}) != writes {
+			t.Errorf("got %+v, want no merge, and the repair forgotten: %t", o, writes)
+		}
+	})
+}
+
+func TestNoMergeIntoADoubtfulImage(t *testing.T) {
+	for want, change := range map[string]func(*testing.T, *Own){
+		"is damaged":         func(_ *testing.T, o *Own) { o.Damage = "a leak" },
+		errNotClosed.Error(): func(_ *testing.T, o *Own) { o.Repairing = true },
+		"has changed":        func(_ *testing.T, o *Own) { o.Unfit, o.Version.Size = "it is encrypted", 1 },
+		"is a directory": func(t *testing.T, o *Own) {
+			o.Format, o.Version = "qcow2", wire.BaseVersion{}
+			makeUnreadable(t, o.Aside)
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			g := asideFile(t)
+			g.changeOwn(func(o *Own) { change(t, o) })
+			wantError(t, g.beginMerge(), want)
+		})
+	}
+}
+
+func TestImageKeepsOnlyASetAsideNameThatItHas(t *testing.T) {
+	g := asideFile(t)
+	g.changeOwn(func(o *Own) { o.Repaired, o.Checked, o.Damage, o.Owner = o.Version, true, "a leak", "+0:+0" })
+	must(t, os.Rename(g.own().Aside, g.path+".away"))
+	_, err := GiveBack(t.Context(), g.h, g.uuid, "vda", true)
+	wantError(t, err, "no such file")
+
+	must(t, os.Rename(g.path+".away", g.path))
+	lockAsQEMU(t, g.path) // libvirt has not recorded an owner.
+	wantOwnWarning(t, g.h, "record the owner of", func() { _, err = GiveBack(t.Context(), g.h, g.uuid, "vda", true) })
+	if o := g.own(); o.Aside != "" || o.Checked || o.Damage != "" || o.Repaired != (wire.BaseVersion{}) || err != nil {
+		t.Errorf("got %+v and %v, want an image in use, without the results of earlier checks", o, err)
+	}
+}
+
+func TestWhichImagesAGuestCanStartFrom(t *testing.T) {
+	repairing := func(g leftGuest) { g.changeOwn(func(o *Own) { o.Repairing = true }) }
+	locked := func(g leftGuest) { lockAsQEMU(g.T, g.own().Aside) }
+	for name, c := range map[string]struct {
+		change func(leftGuest)
+		err    string
+	}{
+		"a crash has left its name lent": {func(g leftGuest) { must(g.T, os.Rename(g.own().Aside, g.path)) }, ""},
+		"its repair was interrupted":     {repairing, ""},
+		"it is being read":               {locked, ""},
+		"it is being repaired":           {func(g leftGuest) { repairing(g); locked(g) }, ErrRepairing.Error()},
+		"it is in place, and partly merged": {func(g leftGuest) {
+			must(g.T, g.giveBack())
+			g.changeOwn(func(o *Own) { o.Mixed = true })
+		}, "a merge into it is unfinished"},
+		"it is a device in use": {func(g leftGuest) {
+			makeUnreadable(g.T, g.overlay())
+			must(g.T, g.giveBack())
+			g.changeOwn(func(o *Own) { o.Name = "" })
+		}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			c.change(g)
+			if wantError(t, g.reclaim(), c.err); c.err == "" && g.own().IsAside {
+				t.Errorf("got %+v, want an image in use", g.own())
 			}
 		})
 	}

@@ -253,3 +253,41 @@ func TestProcessKeepsAFileThatHasLostItsName(t *testing.T) {
 	_, err = FilesOpenIn(-1)
 	wantError(t, err, "no such file")
 }
+
+func TestOnlyTheHeaderOfAPlainQcow2ImageNamesADataFile(t *testing.T) {
+	path := realTempDir(t) + "/web"
+	must(t, os.WriteFile(path, qcow2.Header{Features: 1 << 2}.Bytes(), 0o600))
+	encrypted := strings.Replace(fileDisk("vda", path), "<target", "<encryption format='luks'/><target", 1)
+	for _, c := range []struct{ xml, path, format, want string }{
+		{fileDisk("vda", path), path, "raw", ""},
+		{encrypted, path, "qcow2", "only the guest's definition says how to read it"},
+		{fileDisk("vda", path), writeImage(t, path+".short"), "qcow2", ""},
+	} {
+		h := recordHost(t)
+		must(t, recordSession(t, h, c.xml, Disk{Target: "vda", Image: Image{Path: c.path, Format: c.format}}))
+		if got := recordedImages(t, h, "u")[0].Unfit; got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+// A volume may be inactive, so each check looks at it again.
+func TestVolumeThatWasEverSeenToBeThinStaysUnfit(t *testing.T) {
+	sys := t.TempDir()
+	must(t, errors.Join(os.Mkdir(sys+"/dm", 0o700), os.WriteFile(sys+"/dm/uuid", []byte("LVM-a-tpool"), 0o600)))
+	for name, look := range map[string]func(leftGuest){
+		"a departure":       func(g leftGuest) { must(g.T, g.setAside()) },
+		"the regular check": func(g leftGuest) { g.tidy(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := asideFile(t)
+			g.changeOwn(func(o *Own) { o.Block = true })
+			for i, failure := range []error{errStepFailed, nil, errStepFailed} {
+				replaceForTest(t, &sysDirOf, func(string) (string, error) { return sys, failure })
+				if look(g); (g.own().Unfit != "") != (i > 0) {
+					t.Errorf("look %d: got %+v", i, g.own())
+				}
+			}
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -86,6 +88,13 @@ func ownImageWork() map[string]ownImageCase {
 	tidy := func(protected bool) func(leftGuest) error {
 		return func(g leftGuest) error { _, err := g.tryTidy(g.h, protected); return err }
 	}
+	link := func(g leftGuest) error { g.giveBackWithALink(); return nil }
+	lend := func(g leftGuest) error { return g.lendImage(g.Context()) }
+	recognized := func(g leftGuest) {
+		if o := g.own(); !o.ID.Distinct() || !o.isLent(g.Context()) {
+			g.Errorf("got %+v, want an image that is recognized under the owner's name", o)
+		}
+	}
 	inPlace := func(g leftGuest) { g.wantData(g.path, "data") }
 	files := func(names ...string) func(leftGuest) { return func(g leftGuest) { g.wantFiles(names...) } }
 
@@ -95,15 +104,17 @@ func ownImageWork() map[string]ownImageCase {
 	poolSearch := func(c inject.Call) bool { return anyStat(c) && !strings.Contains(c.Path, asideMark) }
 	statOrRecord := func(c inject.Call) bool { return anyStat(c) || strings.Contains(c.Path+"/", "/own/") }
 	return map[string]ownImageCase{
-		"set aside":              {on(after(), setAside, leftGuest.wantAside), nil},
-		"set aside again":        {on(after(setAside, giveBack), setAside, leftGuest.wantAside), nil},
-		"complete setting aside": {on(after(setAside, interrupted), setAside, leftGuest.wantAside), nil},
-		"begin a merge":          {on(after(setAside), beginMerge, func(g leftGuest) { g.wantCheck(storageid.Present) }), lookForLoan},
-		"end a merge":            {on(after(setAside, beginMerge), setAside, leftGuest.wantAside), anyLook},
-		"give back":              {on(after(setAside), giveBack, inPlace), poolSearch},
-		"start":                  {on(after(setAside), leftGuest.reclaim, inPlace), statOrRecord},
-		"remove a placeholder":   {on(after(setAside, placeholder), tidy(true), leftGuest.wantAside), nil},
-		"forget a deleted image": {on(after(setAside, deleteImage), tidy(false), files()), anyLook},
+		"set aside":               {on(after(), setAside, leftGuest.wantAside), nil},
+		"set aside again":         {on(after(setAside, giveBack), setAside, leftGuest.wantAside), nil},
+		"complete setting aside":  {on(after(setAside, interrupted), setAside, leftGuest.wantAside), nil},
+		"set aside beside a link": {on(after(setAside, link), setAside, leftGuest.wantAside), anyStat},
+		"lend to a copy":          {on(after(setAside, leftGuest.copyImage), lend, recognized), anyLook},
+		"begin a merge":           {on(after(setAside), beginMerge, func(g leftGuest) { g.wantCheck(storageid.Present) }), lookForLoan},
+		"end a merge":             {on(after(setAside, beginMerge), setAside, leftGuest.wantAside), anyLook},
+		"give back":               {on(after(setAside), giveBack, inPlace), poolSearch},
+		"start":                   {on(after(setAside), leftGuest.reclaim, inPlace), statOrRecord},
+		"remove a placeholder":    {on(after(setAside, placeholder), tidy(true), leftGuest.wantAside), nil},
+		"forget a deleted image":  {on(after(setAside, deleteImage), tidy(false), files()), anyLook},
 		"list the images": {on(after(setAside), func(g leftGuest) error {
 			_, err := Defined(g.Context(), g.h, "mover", g.uuid)
 			return err
@@ -165,5 +176,31 @@ func TestRecordOfOwnImagesThatCannotBeStored(t *testing.T) {
 				}
 			})
 		}
+	})
+}
+
+// copyImage replaces the set-aside image as a copy of its storage does.
+func (g leftGuest) copyImage() error {
+	o := g.own()
+	return errors.Join(os.Rename(writeImage(g.T, g.path+".new"), o.Aside), os.Chtimes(o.Aside, time.Time{}, time.Unix(0, o.Version.Modified)))
+}
+
+func (g leftGuest) lendImage(ctx context.Context) error {
+	return editImage(ctx, g.h, g.uuid, "vda", func(e *ownEdit, o *Own) error { return e.lend(ctx, o) })
+}
+
+func TestNoNameIsLentOnceTheStartHasGivenUp(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		g := asideFile(t)
+		must(t, g.copyImage())
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		calls.during(t, func(c inject.Call) unix.Errno {
+			if c.Name == "flush" { // The copy's identity is being recorded.
+				cancel()
+			}
+			return 0
+		}, func() { wantError(t, g.lendImage(ctx), "canceled") })
+		g.wantAside()
 	})
 }

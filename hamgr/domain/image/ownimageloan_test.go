@@ -3,17 +3,21 @@ package image
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
@@ -635,4 +639,248 @@ func TestReturnedImageHasItsOwnerAgain(t *testing.T) {
 			}
 		})
 	}
+}
+
+// addDisk gives a guest that is off the disk vdb, on an overlay over its set-aside image.
+func (g *returnedGuest) addDisk() Own {
+	t, path := g.t, realTempDir(g.t)+"/data.img"
+	o := Own{Target: "vdb", Path: path, Source: path, Name: path, Aside: writeImage(t, path+".hamgr-base"), IsAside: true, Format: "raw"}
+	overlay := filepath.Join(filepath.Dir(g.note.Overlay), storage.OwnOverlayName("vdb"))
+	writeQcow2(t, overlay, o.Aside)
+	var err error
+	o.ID, err = storageid.Identify(t.Context(), o.Aside)
+	must(t, errors.Join(err, ownFile(g.host, g.note.UUID).Store(OwnRecord{Images: []Own{g.own, o}})))
+	g.left().defineWith("</disk>", `</disk><disk type='file'><driver type='qcow2'/><source file='`+overlay+`'/><target dev='vdb'/>
+		<backingStore type='file'><format type='raw'/><source file='`+o.Aside+`'/></backingStore></disk>`)
+	return o
+}
+
+// warningFunc receives each line of a log.
+type warningFunc func(line string)
+
+func (f warningFunc) Write(line []byte) (int, error) {
+	f(string(line))
+	return len(line), nil
+}
+
+func onOwnWarning(h *virt.Host, f warningFunc) {
+	h.Log = slog.New(slog.NewTextHandler(f, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+// wantOwnWarning checks what do logs. An empty text means no warning.
+func wantOwnWarning(t *testing.T, h *virt.Host, want string, do func()) {
+	t.Helper()
+	var got error
+	onOwnWarning(h, func(line string) { got = errors.Join(got, errors.New(line)) })
+	do()
+	wantError(t, got, want)
+}
+
+// duringFailedLoan takes the name of the guest's image, and calls do in the middle of each loan.
+func (g *returnedGuest) duringFailedLoan(do func()) {
+	g.left().restoreBackup()
+	onOwnWarning(g.host, func(string) { do() })
+}
+
+func (g *returnedGuest) editDefinition() {
+	g.left().defineWith("</name>", "</name><title>edited</title>")
+}
+
+func TestLoanLeavesNothingBehind(t *testing.T) {
+	g := offOnItsOverlay(t)
+	before := g.left().own()
+	wantOwnWarning(t, g.host, "", func() {
+		defer g.lend().End(t.Context())
+		g.lend().End(t.Context())
+	})
+	if after := g.left().own(); !reflect.DeepEqual(after, before) {
+		t.Errorf("got %+v, want %+v, because disk_dir may be full", after, before)
+	}
+	if _, counted := loans.counts[g.own.Aside]; counted {
+		t.Error("the image is still counted")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		if AwaitSetAside(t.Context(), g.own.Aside); time.Since(start) > 0 {
+			t.Errorf("a reader has waited for %v", time.Since(start))
+		}
+	})
+}
+
+func TestWhenAnImageCountsAsLent(t *testing.T) {
+	g := leftFile(t)
+	must(t, os.Link(g.path, g.path+".linked"))
+	for name, c := range map[string]struct {
+		aside         string
+		isAside, want bool
+	}{
+		"it has only the owner's name": {".missing", true, true},
+		"it is not set aside":          {".missing", false, false},
+		"it has both names":            {".linked", true, false},
+		"its other name is unknown":    {"/below", true, false},
+	} {
+		o := g.own()
+		if o.Aside, o.IsAside = g.path+c.aside, c.isAside; o.isLent(t.Context()) != c.want {
+			t.Errorf("%s: want lent = %t", name, c.want)
+		}
+	}
+}
+
+func TestStalledNameMattersOnlyIfTheImageMayHaveIt(t *testing.T) {
+	o := asideFile(t).own()
+	synctest.Test(t, func(t *testing.T) {
+		_, _ = storageid.Call(context.Background(), o.Name, func() (any, error) { return <-t.Context().Done(), nil })
+		read := func() error { _, err := AtEitherName(t.Context(), o, os.ReadFile); return err }
+		must(t, errors.Join(o.find(t.Context()).Err, read(), os.Remove(o.Aside)))
+		wantError(t, o.find(t.Context()).Err, storageid.ErrStalled.Error())
+		wantError(t, read(), storageid.ErrStalled.Error())
+	})
+}
+
+func TestStartWithoutALoanDoesNotWaitForTheRecord(t *testing.T) {
+	g := asideFile(t)
+	wantOwnWarning(t, g.h, "", func() {
+		must(t, editOwn(t.Context(), g.h, g.uuid, func(*ownEdit) error {
+			for _, lend := range []func(context.Context, *virt.Host, string) (*Loan, error){LendFor, LendToResume} {
+				_, err := lend(t.Context(), g.h, "undefined")
+				wantError(t, err, virt.ErrNoDomain.Error())
+				loan, err := lend(t.Context(), g.h, "mover")
+				must(t, err)
+				loan.End(t.Context())
+			}
+			takeBackNames(t.Context(), g.h, g.uuid)
+			return nil
+		}))
+	})
+}
+
+func TestDefinitionIsEditedDuringALoan(t *testing.T) {
+	bothWays(t, "the loan changes it too", func(t *testing.T, changes bool) {
+		g := offOnItsOverlay(t)
+		if changes {
+			g.lend().End(t.Context())
+		}
+		g.duringFailedLoan(g.editDefinition)
+		loan, err := LendFor(t.Context(), g.host, "mover")
+		if err == nil {
+			loan.End(t.Context())
+		}
+		if (err != nil) != changes || loans.add(g.own.Aside, 0) != 0 {
+			t.Errorf("got %v and %d loans, want an error: %t, and no loan", err, loans.add(g.own.Aside, 0), changes)
+		}
+	})
+}
+
+func TestTakenNameAffectsOnlyItsOwnDisk(t *testing.T) {
+	g := offOnItsOverlay(t)
+	second := g.addDisk()
+	g.lend().End(t.Context())
+	must(t, os.WriteFile(second.Path, []byte("backup"), 0o600))
+	g.left().tidy(true)
+	g.wantBase(g.own.Path, second.Aside)
+
+	wantOwnWarning(t, g.host, errNameTaken.Error(), func() { g.lend().End(t.Context()) })
+	g.wantBase(g.own.Path, second.Aside)
+	g.left().wantAside()
+	g.left().wantData(second.Path, "backup")
+	g.left().wantData(second.Aside, "data")
+
+	_, tree, err := g.host.ReadDefinition(t.Context(), "mover")
+	must(t, err)
+	if !UseSetAsideNames(g.host, tree) || UseSetAsideNames(g.host, tree) || !strings.Contains(tree.String(), g.own.Aside) {
+		t.Errorf("got %s, want the set-aside names, and only the first call to report a change", tree.String())
+	}
+}
+
+func TestTakenNameChangesNoSavedOrUndefinedGuest(t *testing.T) {
+	g := startOnLoan(t)
+	g.left().restoreBackup()
+	must(t, g.ManagedSave(0))
+	defer func() { must(t, g.ManagedSaveRemove(0)) }()
+	g.left().tidy(true)
+	g.wantBase(g.own.Path) // LendToResume relies on it.
+
+	away := g.left()
+	away.uuid = "00000000-0000-0000-0000-000000000001"
+	must(t, ownFile(g.host, away.uuid).Store(OwnRecord{Images: []Own{g.own}}))
+	away.tidy(false)
+}
+
+func TestWhichRecordedImagesAreBases(t *testing.T) {
+	g := offOnItsOverlay(t)
+	_, tree, err := g.host.ReadDefinition(t.Context(), "mover")
+	must(t, errors.Join(err, os.Remove(g.note.Overlay))) // One image of that name needs no header.
+	for name, c := range map[string]struct {
+		change func(*Own)
+		want   int
+	}{
+		"it is set aside":   {func(*Own) {}, 1},
+		"it is in use":      {func(o *Own) { o.IsAside = false }, 0},
+		"it keeps its name": {func(o *Own) { o.Name = "" }, 0},
+		"it is another one": {func(o *Own) { o.Aside += "-2" }, 0},
+	} {
+		g.changeOwn(func(o *Own) { *o = g.own; c.change(o) })
+		if got := basesIn(g.host, tree); len(got) != c.want {
+			t.Errorf("%s: got %+v, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestImageThatIsNoLongerSetAsideIsNotLent(t *testing.T) {
+	e := ownEdit{Images: []Own{{Aside: "/a", IsAside: true}, {Aside: "/b"}}}
+	wantError(t, e.withAside("/b", func(*Own) error { return nil }), "/b is no longer set aside")
+}
+
+func TestOnlyTheMergeOfItsDiskKeepsANameLent(t *testing.T) {
+	g := offOnItsOverlay(t)
+	other := mergeNote{UUID: g.note.UUID, Target: "vdb"}
+	must(t, other.create(g.host))
+	g.lend().End(t.Context())
+	g.left().wantAside()
+
+	makeUnreadable(t, g.note.file(g.host, stageStarted))
+	g.lend().End(t.Context())
+	g.left().wantFiles("mover.img")
+}
+
+func TestOnlyAFileNeedsARuleForItsSetAsideName(t *testing.T) {
+	replaceForTest(t, &appArmorProfiles, t.TempDir())
+	g := offOnItsOverlay(t)
+	makeUnreadable(t, appArmorProfiles+"/libvirt-"+g.note.UUID)
+	wantOwnWarning(t, g.host, "is a directory", func() { g.lend().End(t.Context()) })
+
+	v, bin := g.left(), t.TempDir()
+	must(t, os.WriteFile(bin+"/lvm", []byte("#!/bin/sh\nmv -T \"$2\" \"$3\"\n"), 0o700))
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	v.changeOwn(func(o *Own) { o.Block = true })
+	takeBackNames(t.Context(), g.host, v.uuid)
+	v.wantFiles("mover.img.hamgr-base")
+}
+
+func TestMergeFindsTheImageWhereItsQEMUKnowsIt(t *testing.T) {
+	g := asideFile(t)
+	aside := g.own().Aside
+	give := func(known string) error {
+		return ownOverlay{overlay{target: "vda"}, known}.giveNameForMerge(t.Context(), g.h, g.uuid)
+	}
+	for _, known := range []string{g.path, g.path, aside, aside} {
+		must(t, give(known))
+		g.wantFiles(filepath.Base(known))
+	}
+	g.restoreBackup()
+	wantError(t, give(aside), errNameTaken.Error())
+
+	g.changeOwn(func(o *Own) { o.Name = "" })
+	must(t, give("pool/volume"))
+	g.wantData(aside, "data")
+}
+
+func TestViewOfAGuestWithoutOverlays(t *testing.T) {
+	h := withoutLibvirt(t, recordHost(t))
+	plain := domainFromXML(t, "<devices>"+fileDisk("vda", "/a")+"</devices>")
+	if got, err := Resolved(t.Context(), h, plain); got != plain || err != nil {
+		t.Errorf("got %p and %v, want the domain itself", got, err)
+	}
+	_, err := Resolved(t.Context(), h, domainFromXML(t, `<devices><disk type='volume'><source pool='p' volume='v'/></disk></devices>`))
+	wantError(t, err, virt.ErrClosed.Error())
 }

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestNameToChangeOfAnImage(t *testing.T) {
@@ -94,4 +97,46 @@ func TestWriteProtectionNeedsADevice(t *testing.T) {
 	}
 	wantError(t, new(Own).setReadOnly(t.Context(), path+".missing", true), "no such file")
 	wantError(t, checkUnlocked(t.Context(), path+".missing"), "no such file")
+}
+
+func TestWriteProtectionOfADeviceIsVerified(t *testing.T) {
+	device, _ := ownDevice(t)
+	must(t, errors.Join(checkUnclaimed(t.Context(), device), checkUnclaimed(t.Context(), device)))
+	for _, c := range []struct {
+		readOnly bool
+		unfit    string
+	}{{true, "an earlier reason"}, {false, ""}} {
+		o := Own{Unfit: c.unfit}
+		if err := o.setReadOnly(t.Context(), device, c.readOnly); o.Unfit != c.unfit || err != nil {
+			t.Errorf("%+v: got %q and %v", c, o.Unfit, err)
+		}
+	}
+
+	sys := t.TempDir()
+	must(t, os.WriteFile(sys+"/ro", []byte("1\n"), 0o600))
+	replaceForTest(t, &sysDirOf, func(string) (string, error) { return sys, nil })
+	wantError(t, new(Own).setReadOnly(t.Context(), device, false), "is still read-only")
+
+	sysDirOf = func(string) (string, error) { return "", errStepFailed }
+	wantError(t, new(Own).setReadOnly(t.Context(), device, false), errStepFailed.Error())
+	_, err := nameToChange(t.Context(), device)
+	wantError(t, err, errStepFailed.Error())
+}
+
+func TestWaitForAQEMUThatIsExiting(t *testing.T) {
+	path := writeImage(t, t.TempDir()+"/web")
+	bothWays(t, "it exits", func(t *testing.T, exits bool) {
+		queries := 0
+		replaceForTest(t, &queryLock, func(_ *os.File, lock *unix.Flock_t) error {
+			if queries++; exits && queries > 1 {
+				lock.Type = unix.F_UNLCK
+			}
+			return nil
+		})
+		synctest.Test(t, func(t *testing.T) {
+			if err := awaitUnlocked(t.Context(), path); (err == nil) != exits || exits && queries != 2 {
+				t.Errorf("got %v after %d queries", err, queries)
+			}
+		})
+	})
 }

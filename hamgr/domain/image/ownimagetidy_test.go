@@ -278,3 +278,140 @@ func TestFileInAPoolKeepsItsNameWhenItIsMoved(t *testing.T) {
 		}
 	}
 }
+
+// A backup job may make such a link.
+func TestHardLinkAtTheOwnersNameIsAnotherFile(t *testing.T) {
+	g := asideFile(t)
+	must(t, os.Link(g.own().Aside, g.path))
+	if taken := g.tidy(true); len(taken) != 1 || !g.own().IsAside {
+		t.Errorf("got %+v and %+v, want a set-aside image whose name is taken", taken, g.own())
+	}
+	if taken := g.tidy(false); len(taken) > 0 {
+		t.Errorf("got %+v without a protection, want nothing", taken)
+	}
+}
+
+func TestImageThatItsOwnerHasTakenBackIsNotSetAsideAgain(t *testing.T) {
+	g := asideFile(t)
+	must(t, os.Rename(g.own().Aside, g.path))
+	no := func() bool { return false }
+	_, err := TidyOwn(t.Context(), g.h, g.uuid, no, no)
+	must(t, errors.Join(err, g.setAside()))
+	g.wantFiles("web.img")
+}
+
+func TestImageInPlaceBelowAnOverlayStaysSetAside(t *testing.T) {
+	for name, c := range map[string]struct {
+		change    func(*returnedGuest)
+		file, err string
+	}{
+		"it has changed": {func(g *returnedGuest) {
+			g.left().overlay() // It has no record of its base, so it fits any version.
+			must(g.t, os.Truncate(g.own.Path, 1))
+		}, "mover.img.hamgr-base", ""},
+		"it is partly merged": {func(g *returnedGuest) {
+			g.changeOwn(func(o *Own) { o.Mixed = true })
+			g.define(g.own.Path, "raw")
+			must(g.t, g.Create())
+		}, "mover.img.hamgr-base", ""},
+		"the overlay is unreadable": {func(g *returnedGuest) { makeUnreadable(g.t, g.note.Overlay) }, "mover.img", "is a directory"},
+		"libvirt is down":           {func(g *returnedGuest) { g.host = withoutLibvirt(g.t, g.host) }, "mover.img", virt.ErrClosed.Error()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := offOnItsOverlay(t)
+			must(t, os.Rename(g.own.Aside, g.own.Path))
+			c.change(g)
+			_, err := g.left().tryTidy(g.host, true)
+			wantError(t, err, c.err)
+			if g.left().wantFiles(c.file); !g.left().own().IsAside {
+				t.Errorf("got %+v, want it set aside", g.left().own())
+			}
+		})
+	}
+}
+
+func TestWhenADeviceThatKeepsItsNameIsReleased(t *testing.T) {
+	for name, c := range map[string]struct {
+		flag   string // in /sys
+		change func(leftGuest)
+		want   bool
+	}{
+		"it is writable":           {"0", func(leftGuest) {}, true},
+		"it is read-only":          {"1", func(leftGuest) {}, false},
+		"it is another device":     {"1", func(g leftGuest) { must(g.T, os.Rename(writeImage(g.T, g.path+".new"), g.path)) }, true},
+		"its flag is unreadable":   {"0", func(g leftGuest) { makeUnreadable(g.T, filepath.Dir(g.path)+"/ro") }, false},
+		"an overlay lies on it":    {"0", func(g leftGuest) { g.overlay() }, false},
+		"an overlay may lie on it": {"0", func(g leftGuest) { makeUnreadable(g.T, g.overlay()) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := leftFile(t)
+			sys := filepath.Dir(g.path)
+			replaceForTest(t, &sysDirOf, func(string) (string, error) { return sys, nil })
+			must(t, os.WriteFile(sys+"/ro", []byte(c.flag), 0o600))
+			g.changeOwn(func(o *Own) { o.Block, o.Name, o.Aside, o.IsAside = true, "", o.Path, true })
+			c.change(g)
+			if g.tidy(false); g.own().IsAside == c.want {
+				t.Errorf("got %+v, want it released: %t", g.own(), c.want)
+			}
+		})
+	}
+}
+
+func TestWhatBecomesOfASecondName(t *testing.T) {
+	const a, b = ".hamgr-base", ".hamgr-base-2" // The names in the table are suffixes of the image's.
+	link := func(g *leftGuest) error { return os.Symlink("web.img", g.path+a) }
+	down := func(g *leftGuest) error { g.h = withoutLibvirt(g.T, g.h); return nil }
+	remove := func(g *leftGuest) error { return os.Remove(g.path) }
+	replace := func(g *leftGuest) error { return os.Rename(writeImage(g.T, g.path+".new"), g.path) }
+	rename := func(g *leftGuest) error { return os.Rename(g.path, g.path+a) }
+	occupy := func(g *leftGuest) error { return os.WriteFile(g.path+a, nil, 0o600) }
+	both := func(g *leftGuest) error { return errors.Join(link(g), down(g)) }
+	closed := virt.ErrClosed.Error()
+	for name, c := range map[string]struct {
+		before      Own
+		change      func(*leftGuest) error
+		aside, link string
+		linked      bool
+		err         string
+	}{
+		"a link of level 14":            {before: Own{Aside: a}, change: link, link: a, linked: true},
+		"a file without a link":         {before: Own{Aside: a}},
+		"a volume after a reboot":       {before: Own{Aside: a, Block: true}, link: a, linked: true},
+		"a volume that was not renamed": {before: Own{Aside: a, Block: true, Stamp: "s"}},
+		"a volume with another link":    {before: Own{Aside: b, Link: a, Block: true}, link: a, linked: true},
+		"another volume of that name":   {before: Own{Aside: a, Block: true}, change: occupy},
+		"a file whose link is deleted":  {before: Own{Link: a}, link: a},
+		"a deleted image":               {before: Own{Link: a}, change: remove},
+		"a replaced image":              {before: Own{Link: a}, change: replace},
+		"a volume under that name":      {before: Own{Aside: a, Link: b, Block: true}, change: rename, aside: a, link: b},
+		"a link that cannot be made":    {before: Own{Link: ".d/link", Block: true}, link: ".d/link", err: "no such file"},
+		"a name that cannot be read":    {before: Own{Aside: "/below"}, aside: "/below", err: "not a directory"},
+		"an unknown definition":         {before: Own{Aside: a}, change: down, aside: a, err: closed},
+		"a link without libvirt":        {before: Own{Aside: a}, change: both, link: a, linked: true, err: closed},
+		"a retired image":               {before: Own{Link: a, Retired: true}, change: down, link: a},
+		"a partly merged image":         {before: Own{Link: a, Mixed: true}, change: down, link: a},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := leftFile(t)
+			named := func(suffix string) string {
+				if suffix == "" {
+					return ""
+				}
+				return g.path + suffix
+			}
+			o := c.before
+			o.Target, o.Path, o.Name, o.ID, o.Aside, o.Link = "vda", g.path, g.path, g.own().ID, named(o.Aside), named(o.Link)
+			g.changeOwn(func(recorded *Own) { *recorded = o })
+			if c.change != nil {
+				must(t, c.change(&g))
+			}
+
+			_, err := g.tryTidy(g.h, true)
+			wantError(t, err, c.err)
+			o = recordedImages(t, g.h, g.uuid)[0]
+			if target, _ := os.Readlink(o.Link); o.Aside != named(c.aside) || o.Link != named(c.link) || (target == "web.img") != c.linked {
+				t.Errorf("got %+v and a link to %q, want %+v", o, target, c)
+			}
+		})
+	}
+}

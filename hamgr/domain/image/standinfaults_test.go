@@ -271,3 +271,37 @@ func TestNoteOfAStandInShowsHowFarItsMergeGot(t *testing.T) {
 		})
 	}
 }
+
+func TestGuestChangesWhileItsStandInBorrowsAName(t *testing.T) {
+	allowStandIns(t)
+	for want, change := range map[string]func(*returnedGuest){
+		"changed concurrently": (*returnedGuest).editDefinition,
+		ErrStarted.Error():     func(g *returnedGuest) { must(g.t, g.Create()) },
+	} {
+		t.Run(want, func(t *testing.T) {
+			g := offOnItsOverlay(t)
+			g.lend().End(t.Context())
+			g.duringFailedLoan(func() { change(g) })
+			wantError(t, withStandIn(t.Context(), g.host, "mover", "vda", noWork(t)), want)
+		})
+	}
+}
+
+func TestStandInLeavesTheDefinitionOfARunningGuestAlone(t *testing.T) {
+	g := offOnItsOverlay(t)
+	must(t, g.Create())
+	wantError(t, withStandIn(t.Context(), g.host, "mover", "vda", noWork(t)), ErrStarted.Error())
+	g.wantBase(g.own.Aside)
+}
+
+func TestMergeOfAStoppedGuestEndsEarlierOnesAndChecksItsDisk(t *testing.T) {
+	allowStandIns(t)
+	g := offOnItsOverlay(t)
+	second := g.addDisk()
+	must(t, g.left().beginMerge())
+	replaceForTest(t, &queryBase, func(context.Context, guestHost, string, string) (baseState, error) { return baseState{}, errStepFailed })
+	wantError(t, MergeOff(t.Context(), g.host, "mover", "vdb", nil), "cannot merge into "+second.Path)
+	if o := g.left().own(); o.Merging {
+		t.Errorf("got %+v, want the interrupted merge to have ended", o)
+	}
+}
