@@ -25,20 +25,25 @@ import (
 const handoverTimeout = 8 * time.Second
 
 // Reusable reports whether the disks on this host equal the final commit of a move, and can become the next replica.
-func (m *Mirror) Reusable() bool { return m.handover.paused != nil }
+func (m *Mirror) Reusable() bool { return m.handover.paused != nil && !m.handover.needsCopy }
 
-// watchHandover starts to watch the session's images, unless this host would have to receive one of them again after a move.
-// The plan of that move expects the same; see apiv1.MovePreview.
+// watchHandover starts to watch the session's images. It also does so if they cannot become a replica, because a checksum
+// resync finds its source in the record of the move.
 func (m *Mirror) watchHandover() error {
-	for _, v := range m.session.Volumes {
-		if !strings.HasPrefix(v.Image.Path, "/dev/") {
-			continue
-		}
-		if own, found, _ := image.OwnAt(m.libvirt, m.session.Info.UUID, v.Image.Path); !found || own.MergesOnRequest() {
-			return fmt.Errorf("no overlay can lie on %s", v.Image.Path)
-		}
+	if err := m.handover.open(m.session); err != nil {
+		return err
 	}
-	return m.handover.open(m.session)
+	m.handover.needsCopy = slices.ContainsFunc(m.session.Volumes, m.isDeviceWithoutOverlay)
+	return nil
+}
+
+// isDeviceWithoutOverlay must agree with the plan of a move; see apiv1.MovePreview.
+func (m *Mirror) isDeviceWithoutOverlay(v image.Disk) bool {
+	if !strings.HasPrefix(v.Image.Path, "/dev/") {
+		return false
+	}
+	own, found, _ := image.OwnAt(m.libvirt, m.session.Info.UUID, v.Image.Path) // Without the record, it gets no overlay.
+	return !found || own.MergesOnRequest()
 }
 
 // recordHandover records the disks of a guest that has moved to another host.

@@ -26,6 +26,8 @@ type handoverWatch struct {
 	shared bool
 	// templates has the versions of the backing files at the start of the session.
 	templates []storage.FileVersion
+	// needsCopy means that one of the images is a device on which no overlay can lie.
+	needsCopy bool
 
 	// paused has the versions of files at the final commit. It is nil if the guest may have run here since.
 	paused   []storage.FileVersion

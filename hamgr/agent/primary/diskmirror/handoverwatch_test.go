@@ -3,6 +3,7 @@ package diskmirror
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
@@ -109,11 +111,46 @@ func TestBaseIsFoundWhateverLibvirtCallsIt(t *testing.T) {
 	}
 }
 
-func TestNoHandoverOfADeviceWithoutAnOverlay(t *testing.T) {
-	m := &Mirror{libvirt: &virt.Host{}}
-	m.libvirt.Images.Own = t.TempDir()
-	m.session.Volumes = []image.Disk{{Target: "vda", Image: image.Image{Path: "/dev/zvol/tank/web"}}}
-	if err := m.watchHandover(); err == nil {
-		t.Error("got a handover, want none for a device that has to be copied again")
+// Without the record of the move, this host would know no older disks, and would receive all data over the network.
+func TestDeviceWithoutAnOverlayIsRecordedButNotReusable(t *testing.T) {
+	for name, c := range map[string]struct {
+		device, recorded bool
+		unfit            string
+		reusable         bool
+	}{
+		"a thick volume":     {device: true, recorded: true, reusable: true},
+		"a thin volume":      {device: true, recorded: true, unfit: "it is thin"},
+		"an unknown device":  {device: true},
+		"one of hamgr's own": {reusable: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHome(t)
+			f, err := os.Open(h.path) // This process takes the place of QEMU.
+			check.Must(t, err)
+			defer f.Close()
+			path := h.path
+			if c.device {
+				path = fmt.Sprint("/dev/fd/", f.Fd())
+			}
+			var record image.OwnRecord
+			if c.recorded {
+				record.Images = []image.Own{{Target: "vda", Path: path, Format: "raw", Unfit: c.unfit}}
+			}
+			check.Must(t, durable.Record[image.OwnRecord](filepath.Join(h.node.Libvirt.Images.Own, "own", homeUUID)).Store(record))
+
+			m := mirrorWithoutQEMU(t, image.Disk{Target: "vda", Image: image.Image{Path: path, Format: "raw"}})
+			m.libvirt, m.session.Info, h.last = h.node.Libvirt, virt.Info{UUID: homeUUID, PID: os.Getpid()}, m
+			m.session.Info.Domain, err = guestxml.Parse(homeXML(path, "raw"))
+			check.Must(t, err)
+			_, _ = m.Sync() // It fails at its first command to QEMU.
+			if m.handover.pause(); m.Reusable() != c.reusable {
+				t.Errorf("got reusable = %t, want %t", m.Reusable(), c.reusable)
+			}
+
+			check.Must(t, h.storeHandover(t.Context(), &m.handover))
+			if got, _, err := h.node.HandoverOf(homeUUID).Load(); len(got.Files) != 1 {
+				t.Errorf("got the files %+v and %v, want a record of %s", got.Files, err, path)
+			}
+		})
 	}
 }
