@@ -195,6 +195,20 @@ func TestMoveCopiesOnlyImagesThatCannotBeBases(t *testing.T) {
 	}
 }
 
+func TestPreviewRecognizesADeviceInAStoragePool(t *testing.T) {
+	for path, want := range map[string]bool{"/dev/zvol/tank/web1": true, "/tank/web1.luks": false} {
+		t.Run(path, func(t *testing.T) {
+			l := newLeftImage(t)
+			close(l.a.ready)
+			l.define(`<disk type="volume" device="disk"><source pool="tank" volume="web1"/><target dev="vda"/></disk>`)
+			l.editImage(func(o *image.Own) { o.Path, o.Source, o.Unfit = path, "tank/web1", "no overlay can lie on it" })
+			if m, err := l.a.PreviewMove(t.Context(), "web1", "h2"); !m.OwnImages || m.FromDevice != want || err != nil {
+				t.Errorf("got %+v and %v, want a copy, and a device: %t", m, err, want)
+			}
+		})
+	}
+}
+
 func TestWhichOverlaysAreReported(t *testing.T) {
 	phase := func(primary string, phase core.Phase) func(*leftImage) {
 		return func(l *leftImage) { l.protect(func(p *core.Protection) { p.Primary, p.Phase = primary, phase }) }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -23,7 +24,8 @@ func (a *Agent) PreviewMove(ctx context.Context, name, to string) (m apiv1.MoveP
 			continue
 		}
 		m.OwnImages = true
-		m.FromDevice = m.FromDevice || strings.HasPrefix(own.Path, "/dev/")
+		recorded, _, _ := image.OwnAt(a.node.Libvirt, i.UUID, own.Path) // It has the path of a volume in a storage pool.
+		m.FromDevice = m.FromDevice || strings.HasPrefix(cmp.Or(recorded.Path, own.Path), "/dev/")
 	}
 
 	s := a.node.Cluster.State()
