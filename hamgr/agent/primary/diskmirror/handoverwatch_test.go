@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -82,6 +84,10 @@ func TestNoHandoverOverAnotherTemplate(t *testing.T) {
 				Info:    virt.Info{PID: os.Getpid(), Domain: domain},
 				Volumes: []image.Disk{{Target: "vda", Image: image.Image{Path: clone, Format: "qcow2"}}},
 			})
+			if (len(w.files) == 0) != c.replaced {
+				t.Errorf("got %d watched files, want none only after a replacement", len(w.files))
+			}
+			check.Must(t, os.Truncate(clone, 1<<20)) // The guest writes to its disk.
 			if c.written {
 				check.Must(t, os.WriteFile(template, megabyte, 0o600))
 			}
@@ -92,6 +98,29 @@ func TestNoHandoverOverAnotherTemplate(t *testing.T) {
 				t.Errorf("got %v, want a handover only if the template is unchanged", err)
 			}
 		})
+	}
+}
+
+func TestDefinitionMustHaveTheBackingChainOfItsImage(t *testing.T) {
+	dir := t.TempDir()
+	base, other := dir+"/base", dir+"/other"
+	check.Must(t, errors.Join(os.WriteFile(base, nil, 0o600), os.WriteFile(other, nil, 0o600)))
+	for name, c := range map[string]struct{ file, inHeader, defined string }{
+		"a clone over another template": {"clone.qcow2", base, other},
+		"an overlay without its base":   {"vda.own.qcow2", base, ""},
+		"a base only in the definition": {"vda.own.qcow2", "", base},
+	} {
+		top := image.Image{Path: filepath.Join(dir, c.file), Format: "qcow2"}
+		check.Must(t, os.WriteFile(top.Path, qcow2.Header{BackingFile: c.inHeader}.Bytes(), 0o600))
+		below := "<backingStore/>"
+		if c.defined != "" {
+			below = `<backingStore type='file'><format type='raw'/><source file='` + c.defined + `'/></backingStore>`
+		}
+		domain, err := guestxml.Parse(`<domain><devices><disk type='file'><source file='` + top.Path + `'/>` + below + `</disk></devices></domain>`)
+		check.Must(t, err)
+		if got, err := filesOf(image.Disk{Image: top}, &domain.Devices.Disks[0]); err == nil {
+			t.Errorf("%s: got %q, want an error", name, got)
+		}
 	}
 }
 
@@ -152,5 +181,17 @@ func TestDeviceWithoutAnOverlayIsRecordedButNotReusable(t *testing.T) {
 				t.Errorf("got the files %+v and %v, want a record of %s", got.Files, err, path)
 			}
 		})
+	}
+}
+
+func TestSessionLogsWhyItsImagesAreNotWatched(t *testing.T) {
+	path, logged := t.TempDir()+"/vda.vmdk", new(strings.Builder)
+	m := mirrorWithoutQEMU(t, image.Disk{Target: "vda", Image: image.Image{Path: path, Format: "vmdk"}})
+	domain, err := guestxml.Parse(homeXML(path, "vmdk"))
+	check.Must(t, err)
+	m.session.Info.Domain, m.log = domain, slog.New(slog.NewTextHandler(logged, nil))
+	_, _ = m.Sync() // It fails at its first command to QEMU.
+	if want := "its format is vmdk"; !strings.Contains(logged.String(), want) {
+		t.Errorf("got the log %q, want %q", logged, want)
 	}
 }

@@ -43,6 +43,7 @@ type home struct {
 	silence error // of h2
 
 	proposed []core.Kind
+	verdict  error // of each command
 }
 
 func (h *home) State() core.State {
@@ -113,6 +114,10 @@ func TestWhenAGuestThatHasReturnedIsMerged(t *testing.T) {
 				check.Must(t, h.node.Libvirt.Destroy(t.Context(), "homed"))
 			}, true, "own images again",
 		},
+		"its overlay is on another image": {func(h *home, _ *virt.Info) {
+			estimateAs(h.t, 0)
+			estimateReturn = func(context.Context, *virt.Host, virt.Info) (int, time.Duration, error) { return 0, 0, nil }
+		}, false, "not on top of its own images"},
 		"it has no overlay":         {func(_ *home, i *virt.Info) { i.Domain.Devices.Disks = nil }, false, ""},
 		"its overlay is missing":    {func(_ *home, i *virt.Info) { check.Must(t, os.Remove(image.FilesByTarget(i.Domain)["vda"])) }, false, "no such file"},
 		"its host is being emptied": {func(h *home, _ *virt.Info) { h.state.Nodes["h1"] = core.Node{Leaving: true} }, false, ""},
@@ -125,6 +130,9 @@ func TestWhenAGuestThatHasReturnedIsMerged(t *testing.T) {
 			tried, log := h.ReturnToOwnImages(t.Context(), h.guest, info), h.logged.String()
 			if tried != c.tried || !strings.Contains(log, c.want) || strings.Count(log, "\n") != min(len(c.want), 1) {
 				t.Errorf("got tried = %t and the log %q, want %t and %q", tried, log, c.tried, c.want)
+			}
+			if len(h.node.Merges) > 0 {
+				t.Error("got a guest that keeps its turn, want the next one to be able to merge")
 			}
 		})
 	}
@@ -192,16 +200,33 @@ func TestHowLongAReplicaWaitsForAMerge(t *testing.T) {
 
 func (h *home) Propose(_ context.Context, c core.Command) error {
 	h.proposed = append(h.proposed, c.Kind)
-	return nil
+	return h.verdict
+}
+
+func (h *home) setBackupStats(stats map[string]apiv1.Stats) {
+	h.node.Host = func(core.Node) hosts.Host { return hosts.Host{Stats: func() map[string]apiv1.Stats { return stats }} }
+}
+
+// protectOnOverlay is comeBack for a guest that has had its short attempt, and is now protected by h3.
+func (h *home) protectOnOverlay() virt.Info {
+	h.comeBack()
+	h.proposed = nil // The host has reported its image.
+	info, err := h.node.Libvirt.Inspect(h.t.Context(), "homed")
+	check.Must(h.t, err)
+	h.merges.short, h.merges.long = info.PID, -1 // libvirt's test driver has no PIDs.
+	h.guest.Phase, h.guest.Backup = core.Protected, "h3"
+	h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { return nil }
+	h.setBackupStats(map[string]apiv1.Stats{"homed": {}})
+	return info
+}
+
+func (h *home) beginLateMerge() bool {
+	return h.BeginLateMerge(h.t.Context(), func() bool { return true })
 }
 
 func TestReplicaIsGivenUpForOneMergeThatFits(t *testing.T) {
 	backupIs := func(n core.Node) func(*home) { return func(h *home) { h.state.Nodes["h3"] = n } }
-	backupSays := func(stats map[string]apiv1.Stats) func(*home) {
-		return func(h *home) {
-			h.node.Host = func(core.Node) hosts.Host { return hosts.Host{Stats: func() map[string]apiv1.Stats { return stats }} }
-		}
-	}
+	backupSays := func(stats map[string]apiv1.Stats) func(*home) { return func(h *home) { h.setBackupStats(stats) } }
 	for name, change := range map[string]func(*home){
 		"":                           func(*home) {},
 		"it would take too long":     func(h *home) { estimateAs(h.t, time.Minute) },
@@ -216,27 +241,25 @@ func TestReplicaIsGivenUpForOneMergeThatFits(t *testing.T) {
 		"it would get no new replica": func(h *home) {
 			h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { return errors.ErrUnsupported }
 		},
+		"a namesake is protected":    func(h *home) { h.guest.UUID = "other" },
+		"it has no overlay of hamgr": func(h *home) { h.node.Libvirt.Images.Own = h.t.TempDir() },
+		"it has another session by now": func(h *home) {
+			h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { h.guest.Generation++; return nil }
+		},
 		"it is being moved by now": func(h *home) {
 			h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { h.guest.Moving = true; return nil }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, limits := newHome(t), failMerges(t, 20*time.Second)
-			h.comeBack()
-			h.proposed = nil // The host has reported its image.
-			info, err := h.node.Libvirt.Inspect(t.Context(), "homed")
-			check.Must(t, err)
-			h.merges.short, h.merges.long = info.PID, -1
-			h.guest.Phase, h.guest.Backup = core.Protected, "h3"
-			h.node.MayGiveUpReplica = func(context.Context, core.Protection) error { return nil }
-			backupSays(map[string]apiv1.Stats{"homed": {}})(h)
+			info := h.protectOnOverlay()
 			change(h)
 
 			if h.BeginLateMerge(t.Context(), func() bool { return false }) {
 				t.Error("got a merge during a verification")
 			}
 			for range 3 {
-				if h.merges.restEnds = (time.Time{}); h.BeginLateMerge(t.Context(), func() bool { return true }) {
+				if h.merges.restEnds = (time.Time{}); h.beginLateMerge() {
 					h.ReturnToOwnImages(t.Context(), h.guest, info)
 				}
 			}
@@ -248,6 +271,66 @@ func TestReplicaIsGivenUpForOneMergeThatFits(t *testing.T) {
 				t.Errorf("got the commands %v, want the guest to keep its replica", h.proposed)
 			}
 		})
+	}
+}
+
+func TestLateMergeFollowsAFailedShortOneUnlessTheManagersRefuse(t *testing.T) {
+	for verdict, merges := range map[error]int{nil: 2, context.DeadlineExceeded: 2, core.ErrStaleGeneration: 1} {
+		t.Run(fmt.Sprint(verdict), func(t *testing.T) {
+			h, limits := newHome(t), failMerges(t, 0)
+			info := h.protectOnOverlay()
+			h.merges.short, h.verdict = -1, verdict
+			h.ReturnToOwnImages(t.Context(), h.guest, info)
+			began := h.beginLateMerge()
+			if began { // The replica has been given up, so a later estimate does not count.
+				estimateAs(t, time.Hour)
+			}
+			if h.ReturnToOwnImages(t.Context(), h.guest, info); len(*limits) != merges || began != (merges == 2) {
+				t.Errorf("got began = %t and merges with the limits %v, want %d merges", began, *limits, merges)
+			}
+		})
+	}
+}
+
+func TestGuestWhoseMergeCannotBeginIsExaminedLessAndLessOften(t *testing.T) {
+	const s = time.Second
+	h := newHome(t)
+	estimateAs(t, 0)
+	h.protectOnOverlay()
+	synctest.Test(t, func(t *testing.T) {
+		var examined []time.Duration
+		start := time.Now()
+		h.node.MayGiveUpReplica = func(context.Context, core.Protection) error {
+			examined = append(examined, time.Since(start))
+			return errors.ErrUnsupported
+		}
+		for ; time.Since(start) < time.Minute; time.Sleep(5 * s) {
+			h.guest.Frozen = time.Since(start) == 0
+			h.beginLateMerge()
+		}
+		if want := []time.Duration{5 * s, 15 * s, 35 * s}; !slices.Equal(examined, want) {
+			t.Errorf("got examinations at %v, want %v", examined, want)
+		}
+	})
+}
+
+func TestWhatKeepsAGuestFromBeingSteady(t *testing.T) {
+	for name, change := range map[string]func(p *core.Protection, backup *core.Node){
+		"":                   func(*core.Protection, *core.Node) {},
+		"a host restarts":    func(_ *core.Protection, n *core.Node) { n.Restarting = true },
+		"a host is failing":  func(_ *core.Protection, n *core.Node) { n.Failing = true },
+		"it runs elsewhere":  func(p *core.Protection, _ *core.Node) { p.Primary = "h2" },
+		"it is to be moved":  func(p *core.Protection, _ *core.Node) { p.Destination = "h2" },
+		"it is being seeded": func(p *core.Protection, _ *core.Node) { p.Seed.Host = "h2" },
+		"its mode changes":   func(p *core.Protection, _ *core.Node) { p.WantedMode = core.ModeRestart },
+		"it is frozen":       func(p *core.Protection, _ *core.Node) { p.Frozen = true },
+		"it is to stop":      func(p *core.Protection, _ *core.Node) { p.Power.Time = time.Now() },
+	} {
+		p, backup := core.Protection{Owner: core.Owner{Primary: "h1", Backup: "h3", Phase: core.Protected}}, core.Node{}
+		change(&p, &backup)
+		if got := isSteady(core.State{Nodes: map[string]core.Node{"h3": backup}}, p, "h1"); got != (name == "") {
+			t.Errorf("%q: got steady = %t", name, got)
+		}
 	}
 }
 

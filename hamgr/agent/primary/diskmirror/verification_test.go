@@ -69,7 +69,7 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 			p := &core.Protection{}
 			p.UUID, p.Phase = "u", phase
 			v = &Verifier{
-				lifetime: lifetime, node: n, log: slog.New(slog.DiscardHandler),
+				lifetime: lifetime, node: n, domain: "g1", log: slog.New(slog.DiscardHandler),
 				synced:  func() *Mirror { return &Mirror{ctx: lifetime, exporting: new(sync.Mutex)} },
 				current: func() (*core.Protection, <-chan struct{}) { return p, nil },
 			}
@@ -84,7 +84,9 @@ func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 		want(!starts(core.Solo, true), "none without a replica")
 		want(starts(core.Protected, true), "the first one to start")
 		want(!starts(core.Protected, true), "the second one to be refused")
+		want(v.Idle(), "a guest without a run to be idle")
 		want(starts(core.Protected, false), "an operator's to start")
+		want(!v.Idle(), "its guest to be busy")
 		for _, automatic := range []bool{false, true} {
 			_, err := v.Verify(t.Context(), apiv1.VerifyRequest{Automatic: automatic})
 			want((err != nil) == automatic, "only an operator to join a run that is under way")
