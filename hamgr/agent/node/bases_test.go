@@ -1,15 +1,18 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -59,6 +62,7 @@ func TestBaseIsLostOnlyIfThatIsKnown(t *testing.T) {
 		"deleted":                {change: func(h imageHost) { must(t, os.Remove(h.aside)) }, lost: true},
 		"a new template":         {change: func(h imageHost) { must(t, os.Truncate(h.template, 1024)) }, lost: true},
 		"merged into":            {change: func(h imageHost) { h.editImage(func(o *image.Own) { o.Stamp = "new" }) }, lost: true},
+		"damaged":                {change: func(h imageHost) { h.editImage(func(o *image.Own) { o.Damage = "wrong counts" }) }, lost: true},
 		"given back":             {change: func(h imageHost) { h.editImage(func(o *image.Own) { o.IsAside = false }) }, lost: true},
 		"forgotten":              {change: func(h imageHost) { must(t, os.Remove(h.recordFile())) }, lost: true},
 		"an unreadable record":   {change: imageHost.breakRecord, unknown: true},
@@ -88,6 +92,23 @@ func TestErrorOfABaseNamesItsDisk(t *testing.T) {
 	}
 }
 
+func TestBaseIsNotOpenedWhileItsNameIsLent(t *testing.T) {
+	h := newImageHost(t)
+	h.setAside()
+	tree, err := guestxml.ReadTree(`<domain><uuid>u</uuid><devices><disk><source file="` + h.Libvirt.Images.Own +
+		`/g1.u/6/vda.own.qcow2"/><backingStore><source file="` + h.aside + `"/></backingStore></disk></devices></domain>`)
+	must(t, err)
+	defer image.Lend(t.Context(), h.Libvirt, tree).End(t.Context())
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := h.OpenBase(ctx, storage.Base{Image: wire.Image{File: h.aside}}, time.Second)
+		if ctx.Err() == nil {
+			t.Errorf("got %v immediately, want a wait for the end of the loan", err)
+		}
+	})
+}
+
 func TestOnlyAnExpectedOverlayNeedsNoSpace(t *testing.T) {
 	for name, c := range map[string]struct {
 		prepare func(imageHost)
@@ -98,6 +119,11 @@ func TestOnlyAnExpectedOverlayNeedsNoSpace(t *testing.T) {
 		"it is set aside":       {prepare: func(h imageHost) { h.setAside() }},
 		"it was deleted":        {prepare: func(h imageHost) { must(t, os.Remove(h.setAside().Aside)) }, want: 7},
 		"it is unfit":           {prepare: func(h imageHost) { h.editImage(func(o *image.Own) { o.Unfit = "encrypted" }) }, want: 7},
+		"it is damaged": {prepare: func(h imageHost) {
+			h.setAside()
+			h.editImage(func(o *image.Own) { o.Damage = "wrong counts" })
+		}, want: 7},
+		"its name is taken": {prepare: func(h imageHost) { must(t, os.WriteFile(h.setAside().Path, nil, 0o600)) }, want: 7},
 		"it has diverged": {
 			prepare: func(h imageHost) { h.Cluster = managers{protectedOnH2(func(p *core.Protection) { p.DisksSince = 4 })} }, want: 7,
 		},

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -180,6 +182,56 @@ func TestBaseThatQEMUCannotOpenIsLeft(t *testing.T) {
 			t.Errorf("after %q: got %s, want %s", text, r.disks.Path(0), want)
 		}
 	}
+}
+
+func TestBaseWithoutARecordIsNotBlamedForEveryError(t *testing.T) {
+	c := newOwnSite(t)
+	r, base := c.afterTheMove(), c.base()
+	must(t, os.Remove(c.ownRecord()))
+	if r.namesBase(errors.New("no memory"), base) {
+		t.Error("got an error that names the base, want none")
+	}
+}
+
+func TestNoRawCopyIsBegunWhileTheImageIsBeingRepaired(t *testing.T) {
+	hello := wire.Hello{Domain: "g1", UUID: "u", DomainXML: guestXML, Disks: vda(64, 1)}
+	for name, open := range map[string]func(*Host) error{
+		"a session": func(h *Host) error { return newReplica(h, hello).openDisks() },
+		"a seed":    func(h *Host) error { _, _, err := h.openCopy(hello); return err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newOwnSite(t)
+			c.stallRepair()
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			c.ctx = ctx
+			result := make(chan error, 1)
+			go func() { check.Send(t, result, open(c.Host), "the result") }()
+			check.Until(t, "it waits for the repair", func() bool {
+				stacks := make([]byte, 1<<20)
+				return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("image.Own.repair("))
+			})
+			cancel()
+			if err := check.Receive(t, result, "the result"); !errors.Is(err, image.ErrRepairing) {
+				t.Errorf("got %v, want %v", err, image.ErrRepairing)
+			}
+		})
+	}
+}
+
+// stallRepair begins a repair of the image that lasts until the test ends, because it reads its record from a pipe.
+func (c ownSite) stallRepair() {
+	o, pipe := c.own(), filepath.Join(filepath.Dir(c.ownRecord()), "stalled")
+	o.Repairing = true
+	must(c.t, durable.Record[image.OwnRecord](c.ownRecord()).Store(image.OwnRecord{Guest: "g1", Images: []image.Own{o}}))
+	must(c.t, unix.Mkfifo(pipe, 0o600))
+	writer, err := os.OpenFile(pipe, os.O_RDWR, 0)
+	must(c.t, err)
+	c.t.Cleanup(func() { must(c.t, errors.Join(os.Remove(pipe), writer.Close())) })
+
+	gaveUp, cancel := context.WithCancel(c.t.Context())
+	cancel()
+	_ = o.Prepare(gaveUp, c.node.Libvirt, "stalled") // The repair outlasts its caller.
 }
 
 func TestAdmissionCountsNoSpaceForAnOverlay(t *testing.T) {

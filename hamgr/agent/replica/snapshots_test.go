@@ -63,6 +63,9 @@ func TestSnapshotOfARunningGuest(t *testing.T) {
 	if must(t, err); s.Consistency != apiv1.CrashConsistent || len(s.Disks) != 1 {
 		t.Errorf("got %+v, want a crash-consistent snapshot of one disk", s)
 	}
+	if !c.Stats()["g1"].ReplicaInUse || c.hasSnapshotOf("g2") {
+		t.Errorf("got %+v, want only the replica of g1 to be in use", c.Stats())
+	}
 	c.endSnapshotsOf("g1") // Commits save the blocks of this snapshot.
 	c.wantSnapshot(s, true)
 	_, err = c.ReadSnapshot(t.Context(), s.ID, apiv1.SnapshotRead{End: true})

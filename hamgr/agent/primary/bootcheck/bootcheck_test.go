@@ -13,12 +13,15 @@ import (
 
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/health"
+	"github.com/hamgr/hamgr/hamgr/health/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage/qcow2"
@@ -243,5 +246,32 @@ func TestStartWithoutTheImageBelowAnOverlay(t *testing.T) {
 				t.Errorf("got %v, want a start from the complete replica", err)
 			}
 		})
+	}
+}
+
+func TestBackingFileIsMissingOnlyIfThatIsKnown(t *testing.T) {
+	dir := t.TempDir()
+	s, gone := newSite(t, dir), dir+"/gone"
+	check.Must(t, errors.Join(os.WriteFile(dir+"/base", nil, 0o600), os.Symlink("loop", dir+"/loop")))
+	info, err := s.node.Libvirt.Inspect(t.Context(), "g1")
+	check.Must(t, err)
+	for name, c := range map[string]struct{ format, backing, want string }{
+		"it is there":                  {"qcow2", "base", "<nil>"},
+		"it is gone":                   {"qcow2", gone, gone},
+		"the format is not defined":    {"", gone, gone},
+		"a guest has written a header": {"raw", gone, "<nil>"},
+		"it is on the network":         {"qcow2", "nbd://server/base", "<nil>"},
+		"it cannot be examined":        {"qcow2", "loop", "<nil>"},
+		"it cannot be read":            {"qcow2", "/proc/self/mem", "input/output error"}, // Nothing is mapped at its start.
+	} {
+		disk := &info.Domain.Devices.Disks[0]
+		if disk.Driver = nil; c.format != "" {
+			disk.Driver = &libvirtxml.DomainDiskDriver{Type: c.format}
+		}
+		s.node.Storage = diskhealth.NewMonitor("h1", new(health.Table))
+		check.Must(t, os.WriteFile(s.image, qcow2.Header{BackingFile: c.backing}.Bytes(), 0o600))
+		if got := findLoss(t.Context(), s.node, info); !strings.Contains(fmt.Sprint(got), c.want) {
+			t.Errorf("%s: got %v, want %s", name, got, c.want)
+		}
 	}
 }
