@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -215,5 +216,15 @@ func TestMergeThatPausedItsGuestInVainIsNotRepeatedSoon(t *testing.T) {
 		f.problemAfter(mergeEvery, "")
 		f.locked(func() { f.guests["g1"] = "u" })
 		wantAfter(mergeEvery, 3)
+	})
+}
+
+func TestMergeIntoADamagedImageIsNotRepeatedSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, stop := runMerger(t, map[string]string{"g1": "u"}, func(context.Context, string, func()) error { return qcow2.ErrCorrupt })
+		defer stop()
+		if f.problemAfter(mergeRest/2, "tries again every hour"); len(f.started) != 1 {
+			t.Errorf("got %d attempts, want 1", len(f.started))
+		}
 	})
 }

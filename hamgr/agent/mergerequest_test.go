@@ -297,8 +297,8 @@ func TestRunResumesGuestsAndWatchesTheirImages(t *testing.T) {
 	check.Until(t, "its images are watched, and the loops for stopped guests run", func() bool {
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
-		for _, loop := range []string{"watchOverlays", "watchOwnImages", "removeStandIns", "copyOffGuests"} {
-			if !bytes.Contains(stacks, []byte("(*Agent)."+loop+"(")) {
+		for _, loop := range []string{"watchOverlays", "watchOwnImages", "removeStandIns", "copyOffGuests", "watchSharedImages", "CleanStored"} {
+			if !bytes.Contains(stacks, []byte("."+loop+"(")) {
 				return false
 			}
 		}

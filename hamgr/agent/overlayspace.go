@@ -53,8 +53,8 @@ func (a *Agent) countOverlays(ctx context.Context, s core.State) (overlayAccount
 		accounts := overlayAccounts{}
 		paths, _ := filepath.Glob(filepath.Join(a.node.DiskDir, "*", "*", storage.OwnOverlayName("*"))) // The pattern is valid.
 		for _, path := range paths {
-			name, uuid, ok := a.node.GuestOf(filepath.Dir(filepath.Dir(path)))
-			if p := s.Protections[name]; !ok || p.UUID != uuid || p.Primary != a.node.Name && p.Backup != a.node.Name {
+			name, uuid, _ := a.node.GuestOf(filepath.Dir(filepath.Dir(path))) // Other directories have no protection.
+			if p := s.Protections[name]; p.UUID != uuid || p.Primary != a.node.Name && p.Backup != a.node.Name {
 				continue
 			}
 			growth, _ := image.ExpectedGrowth(path) // It may just have been merged, and failed storage has its own report.

@@ -14,8 +14,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/hosts/hoststest"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // leftImage is the host h1 with the image of web1, which has moved to h2.
@@ -208,4 +210,18 @@ func TestCopyOfAnUndefinedGuestIsListed(t *testing.T) {
 	want()
 	l.clear()
 	want(apiv1.DeletableMaybe)
+}
+
+func TestImageIsComparedWithTheNoteOfItsShutdown(t *testing.T) {
+	n, path := newAgent(t).node, filepath.Join(t.TempDir(), "web1.raw")
+	check.Must(t, os.WriteFile(path, []byte("data"), 0o600))
+	v, err := image.VersionAt(path)
+	check.Must(t, errors.Join(err, durable.Record[any](n.NoteOf("images", oldUUID)).Store(map[string]any{
+		"certain": true, "images": []map[string]any{{"target": "vda", "inode": v.Inode, "size": v.Size, "written_ns": v.Modified}},
+	})))
+	for target, want := range map[string]bool{"vda": true, "vdb": false} {
+		if got := n.UnchangedSinceShutdown(oldUUID, target, path); got != want {
+			t.Errorf("%s: got unchanged = %t, want %t", target, got, want)
+		}
+	}
 }
