@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -116,10 +118,14 @@ func TestDefinitionMustHaveTheBackingChainOfItsImage(t *testing.T) {
 		if c.defined != "" {
 			below = `<backingStore type='file'><format type='raw'/><source file='` + c.defined + `'/></backingStore>`
 		}
-		domain, err := guestxml.Parse(`<domain><devices><disk type='file'><source file='` + top.Path + `'/>` + below + `</disk></devices></domain>`)
-		check.Must(t, err)
-		if got, err := filesOf(image.Disk{Image: top}, &domain.Devices.Disks[0]); err == nil {
+		var disk libvirtxml.DomainDisk
+		check.Must(t, disk.Unmarshal(`<disk type='file'><source file='`+top.Path+`'/>`+below+`</disk>`))
+		if got, err := filesOf(image.Disk{Image: top}, &disk); err == nil {
 			t.Errorf("%s: got %q, want an error", name, got)
+		}
+		disk.BackingStore = &libvirtxml.DomainDiskBackingStore{Format: &libvirtxml.DomainDiskFormat{Type: "raw"}}
+		if got, err := filesOf(image.Disk{Image: top}, &disk); err == nil {
+			t.Errorf("%s: got %q for a backing image without a source, want an error", name, got)
 		}
 	}
 }
