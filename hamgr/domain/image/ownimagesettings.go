@@ -127,6 +127,11 @@ func (b definedBase) useOwnersName() {
 // ones would kill the guest while its image is set aside. Tests replace it.
 var keepsVolumesSince uint32 = 9_009_000
 
+// refreshPool makes libvirt list the volumes that a pool has now. Tests replace it.
+var refreshPool = func(ctx context.Context, h *virt.Host, name string) error {
+	return withPool(ctx, h, name, func(p storagePool) error { return p.Refresh(0) })
+}
+
 // useOwnersVolume names a lent image as the volume of a pool, if the owner did and libvirt can find it. Both definitions
 // must agree on that, or libvirt puts an external snapshot only into the live one.
 func (b definedBase) useOwnersVolume(ctx context.Context, h *virt.Host) {
@@ -141,7 +146,7 @@ func (b definedBase) useOwnersVolume(ctx context.Context, h *virt.Host) {
 		at, err := volume.Locate(ctx, h, b.Source)
 		return err == nil && len(at.Missing) == 0 && b.Is(at.Path)
 	}
-	if isListed() || withPool(ctx, h, pool, func(p storagePool) error { return p.Refresh(0) }) == nil && isListed() {
+	if isListed() || refreshPool(ctx, h, pool) == nil && isListed() {
 		b.setSource(b.source, b.Source)
 		b.source.RemoveAttr("startupPolicy")
 	}
@@ -214,13 +219,16 @@ func (o Own) restoreOwner(ctx context.Context, path string) error {
 // just lost.
 func (e *ownEdit) alignNames(ctx context.Context, o *Own, former string) error {
 	g, err := lookUpGuest(ctx, e.host, e.uuid)
-	if err != nil || g.name == "" || g.live[o.Target] == g.next[o.Target] {
+	if err != nil || g.live[o.Target] == g.next[o.Target] {
 		return err
 	}
 	text, t, err := e.host.ReadDefinition(ctx, g.name)
-	disk := diskIn(t, o.Target)
-	if err != nil || disk == nil {
+	if err != nil {
 		return err
+	}
+	disk := diskIn(t, o.Target)
+	if disk == nil {
+		return nil
 	}
 	source := disk.SelectElement("source").NotNil()
 	defined, live := nameOf(source), g.live[o.Target]
@@ -253,7 +261,7 @@ func (e *ownEdit) alignNames(ctx context.Context, o *Own, former string) error {
 
 // definedGuest is how a guest on this host names its images.
 type definedGuest struct {
-	name              string            // empty unless it has a persistent definition
+	name              string            // empty if libvirt does not know it
 	live, next        map[string]string // the names of its images by target; live is nil if it is off
 	saved, inSnapshot bool              // it has saved memory; a snapshot has a set-aside name
 }
@@ -274,7 +282,7 @@ func lookUpGuest(ctx context.Context, h *virt.Host, uuid string) (definedGuest, 
 		}
 		defer d.Free()
 		live, persistent, err := virt.LiveAndPersistent(d)
-		if err != nil || persistent == nil {
+		if err != nil {
 			return g, err
 		}
 		if g.name, g.next = persistent.Name, namesIn(persistent); live != nil {
@@ -285,7 +293,10 @@ func lookUpGuest(ctx context.Context, h *virt.Host, uuid string) (definedGuest, 
 		snapshots, err := d.ListAllSnapshots(0)
 		for _, s := range snapshots {
 			text, unread := s.GetXMLDesc(0)
-			g.inSnapshot, err = g.inSnapshot || strings.Contains(text, asideMark), errors.Join(err, unread, s.Free())
+			if strings.Contains(text, asideMark) {
+				g.inSnapshot = true
+			}
+			err = errors.Join(err, unread, s.Free())
 		}
 		saved, unknown := d.HasManagedSaveImage(0)
 		g.saved = saved
