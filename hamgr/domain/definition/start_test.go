@@ -10,10 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestMissingMediaUnderAnyName(t *testing.T) {
@@ -127,4 +131,50 @@ func TestFailedStartNamesTheSavedMemory(t *testing.T) {
 		t.Errorf("got %v, want the cause and the advice", got)
 	}
 	must(t, b.host.WithDomain(ctx, name, "discard", func(d *libvirt.Domain) error { return d.ManagedSaveRemove(0) }))
+}
+
+// The test driver supports no cold boot, so its refusal shows that one was requested.
+func TestColdBootFirstKeepsTheSavedMemory(t *testing.T) {
+	b, ctx := newRestoreBed(t), t.Context()
+	b.host.Images.Own = b.dir
+	if err := ColdBoot(ctx, b.host, b.from.Name); !strings.Contains(fmt.Sprint(err), "unsupported flags") {
+		t.Errorf("got %v, want libvirt's refusal", err)
+	}
+
+	d, name := b.domain(), strings.Repeat("x", unix.PathMax) // No file with its saved memory can be examined.
+	must(t, errors.Join(d.Rename(name, 0), d.Create(), d.ManagedSave(0)))
+	defer func() { must(t, errors.Join(d.ManagedSaveRemove(0), d.Undefine())) }()
+	if err := ColdBoot(ctx, b.host, name); !errors.Is(err, unix.ENAMETOOLONG) {
+		t.Errorf("got %.200v, want no boot while the saved memory cannot be kept", err)
+	}
+}
+
+func TestImageHasItsNameOnlyDuringAStart(t *testing.T) {
+	b, ctx := newRestoreBed(t), t.Context()
+	b.host.Images.Own = t.TempDir()
+	path, overlay := b.dir+"/web.img", filepath.Join(b.host.Images.Own, "web", "2", storage.OwnOverlayName("vda"))
+	must(t, errors.Join(os.WriteFile(path, []byte("data"), 0o600), b.host.Define(ctx, strings.Replace(b.from.XML, "/srv/old.raw", path, 1))))
+	i, err := b.host.Inspect(ctx, b.from.Name)
+	must(t, err)
+	must(t, image.RecordOwn(ctx, b.host, i, []image.Disk{{Target: "vda", Image: image.Image{Path: path, Format: "raw"}}}, 1))
+	must(t, b.host.Define(ctx, strings.Replace(b.from.XML, "/srv/old.raw'/>",
+		overlay+"'/><backingStore type='file'><format type='raw'/><source file='"+path+"'/></backingStore>", 1)))
+	must(t, image.SetAside(ctx, b.host, i.UUID, image.Departure{Now: b.parsed(), Holds: func() bool { return true }}))
+	b.wantFile(path+".hamgr-base", "data")
+
+	err = whileLent(ctx, b.host, b.from.Name, image.LendFor, func() error {
+		b.wantFile(path, "data")
+		return os.ErrInvalid
+	})
+	if !errors.Is(err, os.ErrInvalid) {
+		t.Errorf("got %v, want the result of the start", err)
+	}
+	check.Until(t, "the image is set aside again", func() bool {
+		_, err := os.Stat(path + ".hamgr-base")
+		return err == nil
+	})
+
+	if err := whileLent(ctx, b.host, "unknown", image.LendFor, func() error { return nil }); !errors.Is(err, virt.ErrNoDomain) {
+		t.Errorf("got %v, want no start without a loan", err)
+	}
 }

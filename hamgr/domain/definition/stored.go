@@ -67,7 +67,7 @@ func cleanSnapshot(snapshot *etree.Element) (changed bool) {
 func editSnapshots(ctx context.Context, h *virt.Host, name string, edit func(*etree.Element) (changed bool)) error {
 	return h.WithDomain(ctx, name, "update the snapshots of", func(d *libvirt.Domain) error {
 		snapshots, err := d.ListAllSnapshots(0)
-		if has, _ := d.HasCurrentSnapshot(0); has && len(snapshots) > 1 { // A new snapshot must not wait for the others.
+		if len(snapshots) > 1 { // A new snapshot must not wait for the others.
 			if current, err := d.SnapshotCurrent(0); err == nil {
 				snapshots = slices.Insert(snapshots, 0, *current)
 			}
@@ -82,7 +82,13 @@ func editSnapshots(ctx context.Context, h *virt.Host, name string, edit func(*et
 	})
 }
 
-func editSnapshot(d *libvirt.Domain, s *libvirt.DomainSnapshot, edit func(*etree.Element) bool) error {
+// snapshotOwner is the part of libvirt.Domain that editSnapshot uses.
+type snapshotOwner interface {
+	GetJobInfo() (*libvirt.DomainJobInfo, error)
+	CreateSnapshotXML(xml string, flags libvirt.DomainSnapshotCreateFlags) (*libvirt.DomainSnapshot, error)
+}
+
+func editSnapshot(d snapshotOwner, s *libvirt.DomainSnapshot, edit func(*etree.Element) bool) error {
 	old, err := s.GetXMLDesc(libvirt.DOMAIN_SNAPSHOT_XML_SECURE)
 	if err != nil {
 		return err

@@ -2,12 +2,16 @@ package definition
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/beevik/etree"
+	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -63,16 +67,12 @@ func TestCleanSnapshot(t *testing.T) {
 }
 
 func TestStoredDefinitionsAreCleaned(t *testing.T) {
-	b, usual := newRestoreBed(t), snapshotDir
-	snapshotDir = t.TempDir()
-	defer func() { snapshotDir = usual }()
+	b := newRestoreBed(t)
+	useSnapshotDir(t, t.TempDir())
 	marked := strings.Replace(b.from.XML, "<os>", activeMark+"<os>", 1)
-	define := func() {
-		check.Must(t, b.host.WithConnection(t.Context(), "define", func(c *libvirt.Connect) error { return virt.DefineXML(c, marked) }))
-	}
 	// The snapshot is passed as a whole, because the definition does not keep its mark for long.
 	take := func(name string) {
-		b.snapshot("<name>" + name + "</name><state>shutoff</state><creationTime>1</creationTime>" + marked)
+		b.snapshotOf(name, marked)
 		check.Must(t, os.MkdirAll(filepath.Join(snapshotDir, b.from.Name), 0o700))
 		check.Must(t, os.WriteFile(filepath.Join(snapshotDir, b.from.Name, name+".xml"), nil, 0o600))
 	}
@@ -80,7 +80,7 @@ func TestStoredDefinitionsAreCleaned(t *testing.T) {
 		t.Helper()
 		check.Until(t, what, func() bool { return !strings.Contains(b.definition()+b.snapshots(), "urn:hamgr") })
 	}
-	define()
+	b.defineAsItIs(marked)
 	take("earlier")
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -91,7 +91,7 @@ func TestStoredDefinitionsAreCleaned(t *testing.T) {
 	awaitClean("what existed before is clean")
 	take("later")
 	awaitClean("a new snapshot is clean")
-	define()
+	b.defineAsItIs(marked)
 	awaitClean("a new definition is clean")
 	if got := strings.Count(b.snapshots(), "<domainsnapshot>"); got != 2 {
 		t.Errorf("got %d snapshots, want 2", got)
@@ -109,14 +109,237 @@ func TestSnapshotOfAnOverlayNamesTheSetAsideImage(t *testing.T) {
 		"image":   o.Path + "'/>",
 		"overlay": overlay + "'/><backingStore type='file'><format type='raw'/><source file='" + o.Path + "'/></backingStore>",
 	} {
-		b.snapshot("<name>" + name + "</name><state>shutoff</state><creationTime>1</creationTime>" +
-			strings.Replace(b.from.XML, "/srv/old.raw'/>", source, 1))
+		b.snapshotOf(name, strings.Replace(b.from.XML, "/srv/old.raw'/>", source, 1))
 	}
 
 	check.Must(t, cleanSnapshots(t.Context(), b.host, b.from.Name))
 	if got := b.snapshots(); strings.Count(got, o.Aside+"'") != 1 || strings.Count(got, o.Path+"'") != 1 {
 		t.Errorf("got %s, want the set-aside name below the overlay, and nowhere else", got)
 	}
+}
+
+func TestSnapshotWithOneCleanDefinitionIsChanged(t *testing.T) {
+	for range 10 { // The definitions are visited in a random order.
+		for _, text := range []string{
+			"<domain>" + activeMark + "</domain><inactiveDomain/>", "<domain/><inactiveDomain>" + activeMark + "</inactiveDomain>",
+		} {
+			snapshot, err := guestxml.ReadTree("<s>" + text + "</s>")
+			check.Must(t, err)
+			if !cleanSnapshot(snapshot.Element) {
+				t.Fatalf("got no change for %s", text)
+			}
+		}
+	}
+}
+
+func TestCleanDefinitionKeepsSharedMemoryThatADeviceNeeds(t *testing.T) {
+	for device, kept := range map[string]bool{
+		"": false,
+		"<filesystem><driver type='virtiofs'/><source dir='/srv'/><target dir='srv'/></filesystem>":                   true,
+		"<interface type='vhostuser'><source type='unix' path='/s' mode='client'/><model type='virtio'/></interface>": true,
+	} {
+		b := newRestoreBed(t)
+		b.defineAsItIs(strings.Replace(b.with(device), "<os>", activeMark+standbyMemory+"<os>", 1))
+		check.Must(t, cleanDefinition(t.Context(), b.host, b.from.Name))
+		if got := b.definition(); strings.Contains(got, "memfd") != kept {
+			t.Errorf("got %s, want shared memory: %t", got, kept)
+		}
+	}
+}
+
+// Each definition causes an event, and so another cleaning.
+func TestCleanGuestsAreNotDefinedAgain(t *testing.T) {
+	b := newRestoreBed(t)
+	check.Must(t, b.host.WithConnection(t.Context(), "start a transient guest", func(c *libvirt.Connect) error {
+		d, err := c.DomainCreateXML("<domain type='test'><name>transient</name><memory>1024</memory>"+activeMark+
+			"<os><type>hvm</type></os></domain>", 0)
+		t.Cleanup(func() { check.Must(t, errors.Join(d.Destroy(), d.Free())) })
+		return err
+	}))
+	events := b.host.Events(t.Context(), virt.EventDefined)
+	definedMeanwhile := func() (names []string) {
+		for last := newRestoreBed(t).from.Name; ; { // Events arrive in order.
+			e := check.Receive(t, events, "a definition")
+			if e.Domain == last {
+				return names
+			}
+			names = append(names, e.Domain)
+		}
+	}
+
+	definedMeanwhile()
+	check.Must(t, errors.Join(cleanDefinition(t.Context(), b.host, b.from.Name), cleanDefinition(t.Context(), b.host, "transient")))
+	if names := definedMeanwhile(); len(names) > 0 {
+		t.Errorf("got new definitions of %q, want none", names)
+	}
+}
+
+// libvirt forgets a snapshot whose new metadata it cannot write.
+func TestSnapshotsStayAsTheyAreOnAFullDisk(t *testing.T) {
+	check.NeedRoot(t)
+	for name, c := range map[string]struct {
+		fs, options string
+		full        bool
+	}{"full": {"tmpfs", "size=64k", true}, "free space": {"tmpfs", "size=2m", false}, "unknown size": {"ramfs", "", false}} {
+		t.Run(name, func(t *testing.T) {
+			b, dir := newRestoreBed(t), t.TempDir()
+			check.Must(t, unix.Mount("none", dir, c.fs, 0, c.options))
+			t.Cleanup(func() { check.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+			useSnapshotDir(t, dir)
+			b.snapshotOf("clean", b.from.XML)
+			check.Must(t, cleanSnapshots(t.Context(), b.host, b.from.Name))
+
+			b.snapshotOf("marked", strings.Replace(b.from.XML, "<os>", activeMark+"<os>", 1))
+			err := cleanSnapshots(t.Context(), b.host, b.from.Name)
+			if got := b.snapshots(); (err != nil) != c.full || strings.Contains(got, "urn:hamgr") != c.full {
+				t.Errorf("got %v and %s, want an error and no change: %t", err, got, c.full)
+			}
+		})
+	}
+}
+
+func describeSnapshot(snapshot *etree.Element) bool {
+	guestxml.Put(snapshot, "description", guestxml.Build("description", "edited"))
+	return true
+}
+
+func TestCurrentSnapshotIsEditedFirst(t *testing.T) {
+	b := newRestoreBed(t)
+	useSnapshotDir(t, t.TempDir())
+	d := b.domain()
+	edit := func() (names []string) {
+		check.Must(t, editSnapshots(t.Context(), b.host, b.from.Name, func(s *etree.Element) bool {
+			names = append(names, s.SelectElement("name").Text())
+			return describeSnapshot(s)
+		}))
+		return names
+	}
+	b.snapshotOf("a", b.from.XML)
+	b.snapshotOf("b", b.from.XML)
+	if got := edit(); len(got) != 2 {
+		t.Errorf("got %q without a current snapshot, want both", got)
+	}
+	for _, name := range []string{"a", "b"} {
+		check.Must(t, b.snapshotNamed(name).RevertToSnapshot(0))
+		if got := edit(); got[0] != name || len(got) != 3 {
+			t.Errorf("got %q, want %s, and then all", got, name)
+		}
+	}
+	check.Must(t, b.snapshotNamed("a").Delete(0))
+	if current, err := d.HasCurrentSnapshot(0); !current || len(edit()) != 1 {
+		t.Errorf("got a current snapshot: %t (%v), want it to be edited once", current, err)
+	}
+}
+
+func TestEditOfSnapshotsFreesThem(t *testing.T) {
+	b := newRestoreBed(t)
+	useSnapshotDir(t, t.TempDir())
+	b.snapshotOf("a", b.from.XML)
+	h, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	c, err := virt.Query(t.Context(), h, "keep the connection", func(c *libvirt.Connect) (*libvirt.Connect, error) { return c, c.Ref() })
+	check.Must(t, errors.Join(err, editSnapshots(t.Context(), h, b.from.Name, describeSnapshot), h.Close()))
+	if references, err := c.Close(); references > 0 || err != nil {
+		t.Errorf("got %d references to the connection (%v), want none", references, err)
+	}
+}
+
+func TestDeletedSnapshotsDoNotComeBack(t *testing.T) {
+	b := newRestoreBed(t)
+	useSnapshotDir(t, t.TempDir())
+	b.snapshotOf("a", b.from.XML)
+	b.snapshotOf("b", b.from.XML)
+	first, second := b.snapshotNamed("a"), b.snapshotNamed("b")
+	check.Must(t, editSnapshots(t.Context(), b.host, b.from.Name, func(*etree.Element) bool {
+		return errors.Join(first.Delete(0), second.Delete(0)) == nil
+	}))
+	if got := b.snapshots(); got != "" {
+		t.Errorf("got %s, want no snapshot", got)
+	}
+}
+
+func TestRefusedSnapshotDoesNotAffectTheOthers(t *testing.T) {
+	b := newRestoreBed(t)
+	useSnapshotDir(t, t.TempDir())
+	b.snapshotOf("a", b.from.XML)
+	b.snapshotOf("b", b.from.XML)
+	var spoil sync.Once
+	err := editSnapshots(t.Context(), b.host, b.from.Name, func(s *etree.Element) bool {
+		spoil.Do(func() { s.SelectElement("state").SetText("unheard-of") })
+		return describeSnapshot(s)
+	})
+	if got := b.snapshots(); !strings.Contains(fmt.Sprint(err), "unheard-of") || strings.Count(got, "edited") != 1 {
+		t.Errorf("got %v and %s, want libvirt's refusal, and one edited snapshot", err, got)
+	}
+}
+
+// domainWithJob adds jobs to libvirt's test driver.
+type domainWithJob struct {
+	*libvirt.Domain
+	job libvirt.DomainJobType
+}
+
+func (d domainWithJob) GetJobInfo() (*libvirt.DomainJobInfo, error) {
+	return &libvirt.DomainJobInfo{Type: d.job}, nil
+}
+
+func TestSnapshotIsNotEditedWhileItsOwnerWorksOnIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		job       libvirt.DomainJobType
+		redefined bool
+		err       string
+	}{
+		"nothing happens":        {libvirt.DOMAIN_JOB_NONE, false, "<nil>"},
+		"a deletion may run":     {libvirt.DOMAIN_JOB_UNBOUNDED, false, "running a job"},
+		"the owner redefines it": {libvirt.DOMAIN_JOB_NONE, true, "concurrently"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newRestoreBed(t)
+			useSnapshotDir(t, t.TempDir())
+			b.snapshotOf("a", b.from.XML)
+			err := editSnapshot(domainWithJob{b.domain(), c.job}, b.snapshotNamed("a"), func(s *etree.Element) bool {
+				if c.redefined {
+					b.snapshotOf("a", "<description>the owner's</description>"+b.from.XML)
+				}
+				return describeSnapshot(s)
+			})
+			if got := b.snapshots(); !strings.Contains(fmt.Sprint(err), c.err) || strings.Contains(got, "edited") != (err == nil) {
+				t.Errorf("got %v and %s, want %s", err, got, c.err)
+			}
+		})
+	}
+}
+
+func useSnapshotDir(t *testing.T, dir string) {
+	usual := snapshotDir
+	snapshotDir = dir
+	t.Cleanup(func() { snapshotDir = usual })
+}
+
+// defineAsItIs defines a guest as virsh does, with hamgr's additions.
+func (b *restoreBed) defineAsItIs(xml string) {
+	check.Must(b, b.host.WithConnection(b.Context(), "define", func(c *libvirt.Connect) error { return virt.DefineXML(c, xml) }))
+}
+
+func (b *restoreBed) domain() *libvirt.Domain {
+	d, err := virt.Query(b.Context(), b.host, "look up", func(c *libvirt.Connect) (*libvirt.Domain, error) {
+		return c.LookupDomainByName(b.from.Name)
+	})
+	check.Must(b, err)
+	b.Cleanup(func() { d.Free() })
+	return d
+}
+
+func (b *restoreBed) snapshotNamed(name string) *libvirt.DomainSnapshot {
+	s, err := b.domain().SnapshotLookupByName(name, 0)
+	check.Must(b, err)
+	b.Cleanup(func() { s.Free() })
+	return s
+}
+
+// snapshotOf adds a snapshot of a guest that was off, and had the given definition.
+func (b *restoreBed) snapshotOf(name, definition string) {
+	b.snapshot("<name>" + name + "</name><state>shutoff</state><creationTime>1</creationTime>" + definition)
 }
 
 // snapshot adds a snapshot with the given elements.

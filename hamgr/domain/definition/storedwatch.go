@@ -41,6 +41,12 @@ type cleaned struct {
 // cleaner is the state of CleanStored. Each cleaning has a goroutine of its own, so that a hung QEMU delays no other.
 type cleaner struct {
 	host     *virt.Host
+	events   <-chan virt.Event
+	written  <-chan string // see watchSnapshots
+	watchErr error         // why written reports nothing
+	retry    <-chan time.Time
+	searched bool // no event has been missed since the last successful search
+
 	work     sync.WaitGroup
 	results  chan cleaned
 	slots    *semaphore.Weighted // see maxCleanings
@@ -51,45 +57,51 @@ type cleaner struct {
 
 // CleanStored keeps hamgr's additions out of the definitions and snapshots of all domains on a host, until ctx ends.
 func CleanStored(ctx context.Context, h *virt.Host) {
+	c := newCleaner(ctx, h)
+	defer c.work.Wait()
+	for c.searched = c.search(ctx, true); ctx.Err() == nil; {
+		c.step(ctx)
+	}
+}
+
+func newCleaner(ctx context.Context, h *virt.Host) *cleaner {
+	written := make(chan string)
 	c := &cleaner{
-		host: h, results: make(chan cleaned), slots: semaphore.NewWeighted(maxCleanings),
+		host: h, events: h.Events(ctx, virt.EventDefined, virt.EventReconnected),
+		written: written, retry: time.Tick(cleanRetry),
+		results: make(chan cleaned), slots: semaphore.NewWeighted(maxCleanings),
 		running: map[cleaning]bool{}, failed: map[cleaning]bool{},
 	}
-	defer c.work.Wait()
-	events := h.Events(ctx, virt.EventDefined, virt.EventReconnected)
-	written := make(chan string)
-	watchErr := watchSnapshots(ctx, &c.work, written)
-	if watchErr != nil {
-		h.Log.Warn("cannot watch for new snapshots, so a revert may fail for a few seconds after each", "err", watchErr)
+	if c.watchErr = watchSnapshots(ctx, &c.work, written); c.watchErr != nil {
+		h.Log.Warn("cannot watch for new snapshots, so a revert may fail for a few seconds after each", "err", c.watchErr)
 	}
+	return c
+}
 
-	retry := time.NewTicker(cleanRetry)
-	defer retry.Stop()
-	for searched := c.search(ctx, true); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case e := <-events:
-			if e.Kind == virt.EventReconnected {
-				searched = c.search(ctx, true)
-			} else {
-				c.start(ctx, cleaning{domain: e.Domain})
-			}
-		case name := <-written:
-			if name == "" {
-				searched = false
-			} else {
-				c.start(ctx, cleaning{name, true})
-			}
-		case r := <-c.results:
-			c.finish(ctx, r)
-		case <-retry.C:
-			if !searched || watchErr != nil {
-				searched = c.search(ctx, !searched)
-			}
-			for job := range c.failed {
-				c.start(ctx, job)
-			}
+// step waits for one event, and handles it.
+func (c *cleaner) step(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case e := <-c.events:
+		if e.Kind == virt.EventReconnected {
+			c.searched = c.search(ctx, true)
+		} else {
+			c.start(ctx, cleaning{domain: e.Domain})
+		}
+	case name := <-c.written:
+		if name == "" {
+			c.searched = false
+		} else {
+			c.start(ctx, cleaning{name, true})
+		}
+	case r := <-c.results:
+		c.finish(ctx, r)
+	case <-c.retry:
+		if !c.searched || c.watchErr != nil {
+			c.searched = c.search(ctx, !c.searched)
+		}
+		for job := range c.failed {
+			c.start(ctx, job)
 		}
 	}
 }

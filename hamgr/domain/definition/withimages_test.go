@@ -41,3 +41,17 @@ func TestRestoredDiskKeepsItsCacheModeWhereThatWorks(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoredDiskHasTheFormatOfItsFile(t *testing.T) {
+	for name, want := range map[string]string{"vda.raw": "raw", "vda.qcow2": "qcow2", "vda": "qcow2"} {
+		path := t.TempDir() + "/" + name
+		text, err := WithImages(`<domain><devices><disk type="file"><driver type="vmdk"/><source file="/a"/>`+
+			`<target dev="vda"/></disk></devices></domain>`, map[string]string{"vda": path})
+		must(t, err)
+		d, err := guestxml.Parse(text)
+		must(t, err)
+		if disk := d.Devices.Disks[0]; disk.Driver.Type != want || disk.Source.File.File != path {
+			t.Errorf("got %s, want %s as %s", text, path, want)
+		}
+	}
+}
