@@ -140,9 +140,13 @@ func TestFailedCleaningIsRepeated(t *testing.T) {
 
 // The first cleaning may have listed the snapshots before the new one existed.
 func TestRequestDuringACleaningRepeatsItOnce(t *testing.T) {
-	b := newCleanerBed(t, t.TempDir())
-	for range 3 {
+	b := newCleanerBed(t, t.TempDir()+"/missing") // Without a watch, all work ends.
+	b.c.results = make(chan cleaned, 3)
+	for range cap(b.c.results) {
 		b.c.start(t.Context(), cleaning{b.from.Name, true})
+	}
+	if b.c.work.Wait(); len(b.c.results) != 1 {
+		t.Fatalf("got %d cleanings at once, want 1", len(b.c.results))
 	}
 	b.c.step(t.Context())
 	b.wantCleanings("after the first result", false, true)
