@@ -105,10 +105,14 @@ func (a *Agent) checkOwnImages(ctx context.Context, w *ownWatch) {
 func (a *Agent) watchSharedImages(ctx context.Context) {
 	var warnings logs.Throttle
 	for wait.Sleep(ctx, sharedInterval) == nil {
-		for name, p := range a.node.View(a.node.Cluster.State()).Own.Protections {
-			if err := a.node.SetAsideForOthers(ctx, p); err != nil && ctx.Err() == nil && warnings.Allow(name) {
-				a.node.Log.Warn("an outdated image on a share keeps its name; retrying", "domain", name, "err", err)
-			}
+		a.checkSharedImages(ctx, &warnings)
+	}
+}
+
+func (a *Agent) checkSharedImages(ctx context.Context, warnings *logs.Throttle) {
+	for name, p := range a.node.View(a.node.Cluster.State()).Own.Protections {
+		if err := a.node.SetAsideForOthers(ctx, p); err != nil && ctx.Err() == nil && warnings.Allow(name) {
+			a.node.Log.Warn("an outdated image on a share keeps its name; retrying", "domain", name, "err", err)
 		}
 	}
 }

@@ -60,7 +60,7 @@ func (n *Node) usedElsewhere(ctx context.Context, name, uuid string, o image.Own
 		return true, nil
 	}
 	p, protected := s.Protections[name]
-	if protected && p.Phase == core.Off || !protected && s.Ended[name].Off {
+	if p.Phase == core.Off || !protected && s.Ended[name].Off {
 		return false, errors.Join(slices.Collect(maps.Values(failed))...)
 	}
 	return false, ctx.Err()

@@ -177,7 +177,7 @@ func (o Own) leadsTo(path string) bool {
 // withRealDirs resolves the links in the directories of paths, and omits those for which that fails.
 func withRealDirs(paths ...string) (resolved []string) {
 	for _, path := range paths {
-		if dir, err := filepath.EvalSymlinks(filepath.Dir(path)); err == nil && filepath.IsAbs(dir) {
+		if dir, err := filepath.EvalSymlinks(filepath.Dir(path)); err == nil {
 			resolved = append(resolved, filepath.Join(dir, filepath.Base(path)))
 		}
 	}
