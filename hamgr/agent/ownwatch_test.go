@@ -23,6 +23,7 @@ import (
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/qcow2"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func (l *leftImage) aside() string { return l.path + ".hamgr-base" }
@@ -389,6 +390,64 @@ func TestImageKeepsItsNameUntilItsPreviousQEMUIsStopped(t *testing.T) {
 			l.must(l.a.tendOwnImages(t.Context(), oldUUID, g))
 			if l.isAside() == waits || (g.host == "") != waits {
 				t.Errorf("got aside = %t and the host %q, want another attempt in the next round: %t", l.isAside(), g.host, waits)
+			}
+		})
+	}
+}
+
+func TestSetAsideImageIsExamined(t *testing.T) {
+	l := newLeftImage(t)
+	f, err := os.OpenFile(l.path, os.O_RDWR, 0)
+	l.must(err)
+	w, err := qcow2.NewWriter(f, 1<<20, "")
+	l.must(err)
+	l.must(errors.Join(w.Close(), f.Close()))
+	l.editImage(func(o *image.Own) { o.Format = "qcow2" })
+	l.wantAside(true)
+	l.a.work.Wait()
+	if o := l.record().Images[0]; !o.Checked {
+		t.Errorf("got %+v, want it checked", o)
+	}
+}
+
+func TestFailedExaminationIsRepeatedAfterAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, g := readyAgent(t, &virt.Host{Images: virt.Images{Own: t.TempDir()}}), &ownGuest{}
+		log := captureLog(a)
+		want := func(ctx context.Context, when string, warnings int) {
+			t.Helper()
+			a.examineOwn(ctx, "u", g)
+			synctest.Wait()
+			if got := strings.Count(log.String(), "could not examine"); got != warnings {
+				t.Errorf("%s: got the log %q, want %d warnings", when, log, warnings)
+			}
+		}
+		want(t.Context(), "without a failure", 0)
+
+		check.Must(t, os.MkdirAll(a.node.Libvirt.Images.Own+"/own/u", 0o700)) // The record is unreadable from now on.
+		stopped, stop := context.WithCancel(t.Context())
+		stop()
+		want(stopped, "while the daemon stops", 0)
+		want(t.Context(), "at the first failure", 1)
+		want(t.Context(), "during the pause", 1)
+		synctest.Sleep(examineRetry)
+		want(t.Context(), "after the pause", 2)
+	})
+}
+
+func TestDamagedImageIsReportedWhileItsGuestCouldReturn(t *testing.T) {
+	for name, change := range map[string]func(*leftImage){
+		"damaged": func(*leftImage) {},
+		"retired": func(l *leftImage) { l.editImage(func(o *image.Own) { o.Retired = true }) },
+		"deleted": func(l *leftImage) { l.must(os.Remove(l.aside())) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLeftImage(t)
+			l.wantAside(true)
+			l.editImage(func(o *image.Own) { o.Damage = "a cluster is used twice" })
+			change(l)
+			if l.wantAside(true); strings.Contains(l.problem, "a cluster is used twice") != (name == "damaged") {
+				t.Errorf("got the problem %q", l.problem)
 			}
 		})
 	}

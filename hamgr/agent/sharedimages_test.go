@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -16,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/hosts/hoststest"
+	"github.com/hamgr/hamgr/internal/logs"
 	"github.com/hamgr/hamgr/storage/qcow2"
 )
 
@@ -250,7 +252,14 @@ func TestGuestOnACopyBesideItsImageIsReported(t *testing.T) {
 		"it is unprotected":   {func(l *leftImage) { l.unprotect(func(e *core.Ended) { e.Primary = "h1" }) }, ""},
 		"it is on an overlay": {func(l *leftImage) { l.define(fileDisk(l.addOverlay())) }, ""},
 		"the image is gone":   {func(l *leftImage) { l.must(os.Remove(l.aside())) }, ""},
-		"the disk was moved":  {func(l *leftImage) { l.editImage(func(o *image.Own) { o.Retired = true }) }, ""},
+		"it is being grown":   {func(l *leftImage) { l.a.growingOff.Store(new("web1")) }, ""},
+		"it is not defined":   {func(l *leftImage) { l.clear() }, ""},
+		"it has a new image":  {func(l *leftImage) { l.define(fileDisk("/new")) }, ""},
+		"a namesake is on the copy": {func(l *leftImage) {
+			l.clear()
+			l.must(l.a.node.Libvirt.Define(l.Context(), guestXML("web1", newUUID, 65536, fileDisk(l.guestDir()+"/4/vda.raw"))))
+		}, ""},
+		"the disk was moved": {func(l *leftImage) { l.editImage(func(o *image.Own) { o.Retired = true }) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLeftImage(t)
@@ -286,4 +295,105 @@ func TestTakenNameIsListedUntilTheOwnerHasChosen(t *testing.T) {
 	want("while it is here on a copy", l.path)
 	l.must(os.Remove(l.path))
 	want("once the file is deleted", "")
+
+	l.breakPath(l.recordFile())
+	if got, err := l.a.TakenNames(t.Context(), "web1"); err == nil {
+		t.Errorf("got %v without the record, want an error", got)
+	}
+	l.unprotect(func(*core.Ended) {})
+	want("after the protection", "")
+}
+
+func TestNothingIsKnownAboutImagesBeforeTheAgentHasStarted(t *testing.T) {
+	a := newAgent(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, err := range []error{errorOf(a.ImageInUse(ctx, oldUUID, nil, 0)), errorOf(a.TakenNames(ctx, "web1"))} {
+		if err == nil || err.Error() != a.notStarted().Error() {
+			t.Errorf("got %v, want %v", err, a.notStarted())
+		}
+	}
+}
+
+func TestClusterLearnsWhichImagesAreStillShared(t *testing.T) {
+	for name, change := range map[string]func(*sharedImage){
+		"it has become local": func(s *sharedImage) { s.editImage(func(o *image.Own) { o.Shared = false }) },
+		"its record is gone":  func(s *sharedImage) { s.must(os.Remove(s.recordFile())) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSharedImage(t)
+			change(s)
+			s.a.checkOwnImages(t.Context(), &ownWatch{guests: map[string]*ownGuest{oldUUID: {name: "web1"}}, adopted: true})
+			if got, _ := s.managers.Guest("web1").ImageHost("h1"); len(got.Shared) > 0 {
+				t.Errorf("got %+v, want no shared image", got)
+			}
+		})
+	}
+}
+
+func TestSharedImagesAreCheckedRegularly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, rounds := newAgent(t), 0
+		p := core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h1", Phase: core.Solo}}
+		p.ImageHosts = []core.ImageHost{{Name: "h2", Shared: make([]core.SharedImage, 1)}}
+		a.node.Cluster = &fixedCluster{state: core.State{Protections: map[string]core.Protection{"web1": p}}}
+		a.node.Lease = func(core.State) time.Time { rounds++; return time.Time{} }
+		log := captureLog(a)
+		ctx, cancel := context.WithTimeout(t.Context(), sharedInterval*5/2)
+		defer cancel()
+		if a.watchSharedImages(ctx); rounds != 2 || log.Len() > 0 {
+			t.Errorf("got %d rounds and the log %q, want 2 and no warning", rounds, log)
+		}
+	})
+}
+
+func TestSharedImageThatKeepsItsNameIsLoggedOnce(t *testing.T) {
+	s := newSharedImage(t)
+	delete(s.used, "h1")
+	a := &Agent{node: s.h2}
+	log, warnings := captureLog(a), new(logs.Throttle)
+	stopped, stop := context.WithCancel(t.Context())
+	defer stop()
+	s.h2.Host = func(of core.Node) hosts.Host { stop(); return s.host(of) }
+	if a.checkSharedImages(stopped, warnings); log.Len() > 0 {
+		t.Errorf("got %q from a daemon that stops, want no warning", log)
+	}
+
+	s.h2.Libvirt.Close()
+	a.checkSharedImages(t.Context(), warnings)
+	a.checkSharedImages(t.Context(), warnings)
+	if got := strings.Count(log.String(), "keeps its name"); got != 1 {
+		t.Errorf("got the log %q, want one warning", log)
+	}
+}
+
+func TestProblemOfAGuestOnACopyOutlastsAFailedCheck(t *testing.T) {
+	l := newLeftImage(t)
+	l.wantAside(true)
+	l.define(fileDisk(l.addCopy("vda.raw", nil)))
+	l.protect(func(p *core.Protection) { p.Primary = "h1" })
+	l.wantAside(true)
+	l.a.work.Wait()
+
+	connected := l.a.node.Libvirt
+	l.a.node.Libvirt = failingLibvirt(t)
+	l.a.node.Libvirt.Images = connected.Images
+	if err := l.a.tendOwnImages(t.Context(), oldUUID, &ownGuest{problem: l.problem}); err == nil || l.problem == "" {
+		t.Errorf("got %v and the problem %q without libvirt, want both", err, l.problem)
+	}
+	l.a.work.Wait()
+	l.a.node.Libvirt = connected
+	l.breakPath(l.recordFile())
+	if got, err := l.a.copyProblem(t.Context(), "web1", oldUUID); err == nil {
+		t.Errorf("got the problem %q without the record, want an error", got)
+	}
+}
+
+func TestRemedyForADeviceNamesItsPool(t *testing.T) {
+	b := newBench(t)
+	for path, want := range map[string]string{"/default-pool/web1": "default-pool", "/dev/vg/web1": "POOL"} {
+		if got := b.a.placeOf(t.Context(), image.Own{Path: path, Block: true}); got != want {
+			t.Errorf("%s: got %s, want %s", path, got, want)
+		}
+	}
 }

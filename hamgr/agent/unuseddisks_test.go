@@ -12,8 +12,10 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/storage"
 )
 
@@ -64,5 +66,42 @@ func TestOnlyTheFilesOfACopyAreOffered(t *testing.T) {
 	}
 	if note := (apiv1.KeptDisks{Domain: "web1", Dir: dir}).String(); strings.Contains(note, dir) {
 		t.Errorf("got the note %q, want it not to name the directory", note)
+	}
+}
+
+func TestDisksOfACopyPrecedeItsOtherFiles(t *testing.T) {
+	c := diskstore.Copy{}
+	c.Dir = "/4"
+	if got := filesOfCopy(c); !slices.Equal(got, []string{"/4"}) {
+		t.Errorf("got %q for unknown files, want the directory", got)
+	}
+	c.Info.Files = []string{"/4/hello", "/4/vda.raw"}
+	if got, want := filesOfCopy(c), []string{"/4/vda.raw", "/4/hello"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestImageThatARollbackHasReplacedIsListed(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare     func(l *leftImage, replaced string)
+		guest, want string
+	}{
+		"it is unused":       {prepare: func(*leftImage, string) {}, guest: "web1", want: "h1 web1 replaced maybe web1.raw.old"},
+		"another guest":      {prepare: func(*leftImage, string) {}, guest: "web2"},
+		"it was deleted":     {prepare: func(l *leftImage, replaced string) { l.must(os.Remove(replaced)) }},
+		"a guest uses it":    {prepare: func(l *leftImage, replaced string) { l.define(fileDisk(replaced)) }},
+		"libvirt is missing": {prepare: func(l *leftImage, _ string) { l.a.node.Libvirt.Close() }, want: "h1 web1 replaced unknown web1.raw.old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLeftImage(t)
+			close(l.a.ready)
+			replaced := definition.ReplacedImage{Guest: "former-name", UUID: oldUUID, Path: l.path + ".old", Original: l.path}
+			record := durable.Record[[]definition.ReplacedImage](definition.KeepDir(l.a.node.DataDir) + "/web1/images.json")
+			l.must(errors.Join(record.Store([]definition.ReplacedImage{replaced}), os.WriteFile(replaced.Path, nil, 0o600)))
+			c.prepare(l, replaced.Path)
+			if got, err := l.listUnused(c.guest); strings.Join(got, ", ") != c.want || err != nil {
+				t.Errorf("got %q and %v, want %q", got, err, c.want)
+			}
+		})
 	}
 }

@@ -35,3 +35,29 @@ func TestRenamedGuestContinuesItsHistory(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyARenamedGuestInheritsOrigins(t *testing.T) {
+	earlier, present := core.Origin{Path: "/earlier"}, core.Origin{Path: "/present"}
+	last := core.Ended{UUID: "u", DisksSince: 3, Origins: map[string]core.Origin{"vda": earlier, "vdb": earlier}}
+	st := core.State{GenerationFloor: 9, Ended: map[string]core.Ended{"web": last}}
+	for name, c := range map[string]struct {
+		domain   string
+		origins  map[string]core.Origin
+		timeline uint64
+	}{
+		"renamed":       {"shop", map[string]core.Origin{"vda": present, "vdb": earlier}, 10},
+		"the same name": {"web", map[string]core.Origin{"vda": present}, 3},
+	} {
+		p := core.Protection{Order: core.Order{Domain: c.domain, UUID: "u"}}
+		p.Origins = map[string]core.Origin{"vda": present}
+		continueHistory(st, &p, apiv1.GuestDisks{Disks: []apiv1.DiskFile{{Target: "vda"}}})
+		if p.DisksSince != c.timeline || !maps.Equal(p.Origins, c.origins) {
+			t.Errorf("%s: got timeline %d and %v, want %d and %v", name, p.DisksSince, p.Origins, c.timeline, c.origins)
+		}
+	}
+
+	p := core.Protection{Order: core.Order{Domain: "shop", UUID: "new"}}
+	if continueHistory(st, &p, apiv1.GuestDisks{}); p.Origins != nil || p.DisksSince != 10 {
+		t.Errorf("got timeline %d and %#v for a new guest, want 10 and no origins", p.DisksSince, p.Origins)
+	}
+}

@@ -1,6 +1,9 @@
 package core
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func TestRollbackOfAProtectedGuestIsRecorded(t *testing.T) {
 	p := Protection{Order: Order{Domain: "db", UUID: "u"}}
@@ -35,4 +38,14 @@ func TestGuestIsFoundUnderItsPresentName(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", uuid, got, want)
 		}
 	}
+}
+
+func TestOnlyTheSameDisksContinueTheLastTimeline(t *testing.T) {
+	s := State{GenerationFloor: 99, Ended: map[string]Ended{"other": {UUID: "other", Generation: 99, DisksSince: 99}}}
+	for generation := range uint64(50) { // The guest has had many names.
+		s.Ended[fmt.Sprint("web", generation)] = Ended{UUID: "u", Generation: generation, DisksSince: generation}
+	}
+	wantEqual(t, "with the same disks", s.DisksSince("u", true), 49)
+	wantEqual(t, "with other disks", s.DisksSince("u", false), 100)
+	wantEqual(t, "of a new guest", s.DisksSince("new", true), 100)
 }

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 )
@@ -42,5 +43,38 @@ func TestOnlyACompleteReplicaContinuesTheImagesOfItsGuest(t *testing.T) {
 		if got := s.Protections["g1"].Continued; got != c.want || err != nil {
 			t.Errorf("%s: got %+v and %v, want %+v", name, got, err, c.want)
 		}
+	}
+}
+
+func TestImagesAreLookedUpByHost(t *testing.T) {
+	c := newOffCluster(t)
+	for _, host := range []string{"h1", "h2"} {
+		c.commit("g1", Command{Kind: ImagesRecorded, ImageHost: &ImageHost{Name: host}})
+	}
+	wantEqual(t, "the invariants", c.CheckInvariants(), nil)
+	for host, want := range map[string]string{"h1": "h1", "h2": "h2", "h3": ""} {
+		if got, found := c.guest().ImageHost(host); got.Name != want || found != (want != "") {
+			t.Errorf("%s: got %+v and %t, want %q", host, got, found, want)
+		}
+	}
+	if _, _, err := imagesRecorded(nil, &Protection{}, Command{ImageHost: &ImageHost{}}); !errors.Is(err, ErrBadCommand) {
+		t.Errorf("got %v for a host without a name, want %v", err, ErrBadCommand)
+	}
+}
+
+func TestWhenABootedReplicaIsComplete(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Protection)
+		want   bool
+	}{
+		"it is off":           {func(p *Protection) { p.Phase, p.Spare.Complete = Off, true }, true},
+		"it is lost":          {func(p *Protection) { p.Phase, p.Spare.Complete = Lost, true }, false},
+		"it is being started": {func(p *Protection) { p.Phase, p.Starting, p.Spare.CompleteAt = Recovering, true, 5 }, true},
+	} {
+		p := Protection{Owner: Owner{Generation: 5}}
+		c.change(&p)
+		s := State{Protections: map[string]Protection{"g1": p}}
+		wantEqual(t, name, s.bootsCompleteReplica(Command{Domain: "g1", LeavesNewer: true}), c.want)
+		wantEqual(t, name+", on the same timeline", s.bootsCompleteReplica(Command{Domain: "g1"}), false)
 	}
 }

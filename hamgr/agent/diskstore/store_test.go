@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
@@ -217,11 +218,55 @@ func TestRenamedGuestKeepsItsDirectory(t *testing.T) {
 		t.Errorf("got %+v and %v, want one copy, whose definition cannot be booted", copies, err)
 	}
 
+	protected := state
+	state.Protections = nil
+	want("while it is unprotected", dir, guest)
+
+	state = protected
 	check.Must(t, os.RemoveAll(filepath.Dir(dir)))
 	want("while a session may use it", dir)
-	state.Protections = nil
+	state = core.State{}
+	want("before the state is known", dir)
+	state.Nodes = protected.Nodes
 	want("after the protection", filepath.Join(s.Dir, "shop.u", "3"))
 
 	check.Must(t, errors.Join(os.MkdirAll(dir, 0o700), os.Mkdir(s.Dir+"/shop.u", 0o700)))
 	want("with a directory for each name", filepath.Join(s.Dir, "shop.u", "3"), guest, renamed)
+}
+
+func TestOnlyDirectoriesWithAUUIDBelongToGuests(t *testing.T) {
+	s := Store{Dir: t.TempDir(), Names: new(DirNames)}
+	check.Must(t, errors.Join(os.Mkdir(s.Dir+"/own", 0o700), os.WriteFile(s.Dir+"/notes.txt", nil, 0o600)))
+	guests, err := s.Guests(core.State{})
+	if dir := s.GuestDir(Guest{Name: "never-protected"}); len(guests) > 0 || err != nil || dir == s.Dir+"/own" {
+		t.Errorf("got %v, %v and the directory %s, want no guest, and a new directory", guests, err, dir)
+	}
+	s.Dir += "/notes.txt"
+	if guests, err := s.Guests(core.State{}); err == nil {
+		t.Errorf("got %v for a store that cannot be listed, want an error", guests)
+	}
+}
+
+func TestShortenedNameOfADirectoryIsLookedUp(t *testing.T) {
+	s, long := Store{Dir: "/disks"}, Guest{Name: strings.Repeat("é", 120), UUID: "u"}
+	state := core.State{Ended: map[string]core.Ended{long.Name: {UUID: "u"}}}
+	if got, ok := s.GuestOf(s.GuestDir(long), state); got != long || !ok {
+		t.Errorf("got %v and %t, want %v", got, ok, long)
+	}
+}
+
+func TestWhatABootableCopyNeeds(t *testing.T) {
+	s := Store{Host: "h3", Dir: t.TempDir()}
+	s.put(t, 5, files{"replica": mark, "hello": hello})
+	for name, change := range map[string]func(*Copy){
+		"":              func(*Copy) {},
+		"it has failed": func(c *Copy) { c.State = core.CopyFailed },
+		"no definition": func(c *Copy) { c.Info.Hello = nil },
+		"no time":       func(c *Copy) { c.Info.Until = time.Time{} },
+	} {
+		c := s.list(t, protectedOn("h1", "h2", 9))[0]
+		if change(&c); c.Bootable() != (name == "") {
+			t.Errorf("%q: got bootable = %t, want the opposite", name, c.Bootable())
+		}
+	}
 }

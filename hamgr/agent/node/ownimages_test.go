@@ -203,6 +203,14 @@ func TestWhichOwnImagesMayBeBases(t *testing.T) {
 			h.setAside()
 			h.editImage(func(o *image.Own) { o.Merging = true })
 		}, "<", 0, "a merge may still write"},
+		"its name is taken": {func(h imageHost) {
+			h.setAside()
+			must(t, os.WriteFile(h.path, nil, 0o600))
+		}, guestOnCopy, 0, "another image has that name"},
+		"it is damaged": {func(h imageHost) {
+			h.setAside()
+			h.editImage(func(o *image.Own) { o.Damage = "a cluster is used twice" })
+		}, guestOnCopy, 0, "a cluster is used twice"},
 		"it has diverged": {func(h imageHost) {
 			h.Cluster = managers{protectedOnH2(func(p *core.Protection) { p.DisksSince = 4 })}
 		}, guestOnCopy, 0, "no other copy has"},
@@ -215,6 +223,42 @@ func TestWhichOwnImagesMayBeBases(t *testing.T) {
 		got, err := h.OwnBases(t.Context(), "g1", "u", c.xml)
 		if len(got) != c.bases || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: got %+v and %v, want %d bases and %q", name, got, err, c.bases, c.want)
+		}
+	}
+}
+
+func TestOnlyAFailureToRecordSettingsIsLogged(t *testing.T) {
+	h := newImageHost(t)
+	log := &strings.Builder{}
+	h.Log = slog.New(slog.NewTextHandler(log, nil))
+	domain, err := guestxml.Parse(guestOnCopy)
+	must(t, err)
+	if h.RecordOwn(t.Context(), virt.Info{Name: "g1", UUID: "u", Domain: domain}, nil); log.Len() > 0 {
+		t.Errorf("got the log %q without own images, want no warning", log)
+	}
+	h.Libvirt.Close()
+	if h.record(); !strings.Contains(log.String(), "may keep hamgr's settings") {
+		t.Errorf("got the log %q without libvirt, want a warning", log)
+	}
+}
+
+func TestWhenAnImageContinuesOnANewTimeline(t *testing.T) {
+	for name, change := range map[string]func(*core.Protection){
+		"":                    func(*core.Protection) {},
+		"it has changed":      func(*core.Protection) {},
+		"a namesake":          func(p *core.Protection) { p.UUID = "other" },
+		"from another host":   func(p *core.Protection) { p.Continued.Host = "h3" },
+		"an earlier timeline": func(p *core.Protection) { p.DisksSince++ },
+	} {
+		h := newImageHost(t)
+		h.Cluster = managers{protectedOnH2(func(p *core.Protection) {
+			p.DisksSince, p.Continued = 4, core.Continuation{Host: "h1", DisksSince: 4}
+			change(p)
+		})}
+		h.UnchangedSinceShutdown = func(_, _, _ string) bool { return name != "it has changed" }
+		must(t, h.CatchUpOwn(t.Context(), "g1", "u"))
+		if got, err := image.OwnImages(h.Libvirt, "u"); (got["vda"].Timeline != 3) != (name == "") || err != nil {
+			t.Errorf("%q: got timeline %d and %v", name, got["vda"].Timeline, err)
 		}
 	}
 }

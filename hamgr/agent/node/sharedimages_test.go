@@ -1,0 +1,327 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+)
+
+const shareGuestUUID, shareCloneUUID = "5d0c7a52-1b0e-4d0a-9a55-3c1d7f2e8b01", "5d0c7a52-1b0e-4d0a-9a55-3c1d7f2e8b02"
+
+// shareCluster records the proposals, and answers each with err.
+type shareCluster struct {
+	managers
+	proposed []core.Command
+	err      error
+}
+
+func (c *shareCluster) Propose(_ context.Context, command core.Command) error {
+	c.proposed = append(c.proposed, command)
+	return c.err
+}
+
+// shareHost is an imageHost whose image is on a share. The cluster also has h2, h3 and a witness.
+type shareHost struct {
+	imageHost
+	*shareCluster
+	shared core.SharedImage
+	used   map[string]bool // the answers of the hosts that are up
+	log    strings.Builder
+
+	mu    sync.Mutex
+	asked []string
+}
+
+func newShareHost(t *testing.T) *shareHost {
+	h := &shareHost{imageHost: newImageHost(t), used: map[string]bool{"h2": false, "h3": false}}
+	h.shareCluster = &shareCluster{managers: managers{protectedOnH2(func(*core.Protection) {})}}
+	h.s.Nodes = map[string]core.Node{}
+	for _, name := range []string{"h1", "h2", "h3", "witness"} {
+		h.s.Nodes[name] = core.Node{Name: name, RunID: core.NewRunID("r"), Witness: name == "witness"}
+	}
+	h.Cluster, h.Host, h.Log = h.shareCluster, h.peer, slog.New(slog.NewTextHandler(&h.log, nil))
+	h.Lease = func(core.State) time.Time { return time.Now().Add(time.Hour) }
+	h.Libvirt.Images.Shared = []string{filepath.Dir(h.path)}
+	h.editImage(func(o *image.Own) {
+		o.Shared = true
+		h.shared, _ = o.SharedImage()
+	})
+	return h
+}
+
+func (h *shareHost) peer(of core.Node) hosts.Host {
+	return hosts.Host{ImageInUse: func(context.Context, string, []string, uint64) (bool, error) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.asked = append(h.asked, of.Name)
+		if used, up := h.used[of.Name]; up {
+			return used, nil
+		}
+		return false, errors.New("no route to host")
+	}}
+}
+
+func (h *shareHost) askedHosts() string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(h.asked))), " ")
+}
+
+func (h *shareHost) edit(change func(*core.Protection)) {
+	p := h.s.Protections["g1"]
+	change(&p)
+	h.s.Protections["g1"] = p
+}
+
+func (h *shareHost) downgrade() { h.s.Nodes["h3"] = core.Node{Name: "h3", RunID: "r/14"} }
+
+// define defines a guest with the disks vda, vdb and so on.
+func (h *shareHost) define(name, uuid string, images ...string) {
+	var disks strings.Builder
+	for i, path := range images {
+		fmt.Fprintf(&disks, `<disk type="file"><source file="%s"/><target dev="vd%c"/></disk>`, path, 'a'+i)
+	}
+	must(h.t, h.Libvirt.Define(h.t.Context(), fmt.Sprintf(`<domain type="test"><name>%s</name><uuid>%s</uuid>
+		<memory>1024</memory><os><type>hvm</type></os><devices>%s</devices></domain>`, name, uuid, &disks)))
+	h.t.Cleanup(func() {
+		c, err := libvirt.NewConnect("test:///default") // The test may have closed the host's connection.
+		must(h.t, err)
+		defer c.Close()
+		if d, err := c.LookupDomainByName(name); err == nil {
+			must(h.t, errors.Join(d.Undefine(), d.Free()))
+		}
+	})
+}
+
+func (h *shareHost) wantError(err error, want string) {
+	h.t.Helper()
+	if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+		h.t.Errorf("got the error %v, want %q", err, want)
+	}
+}
+
+func (h *shareHost) wantAside(want bool) {
+	h.t.Helper()
+	if _, err := os.Stat(h.aside); (err == nil) != want {
+		h.t.Errorf("got %v for the set-aside name, want the image there: %t", err, want)
+	}
+}
+
+func TestUnreachableHostIsNotAskedAboutEachImage(t *testing.T) {
+	h := newShareHost(t)
+	want := func(ctx context.Context, failure string, requests int) {
+		t.Helper()
+		_, err := h.usedOn(ctx, h.s.Nodes["h2"], "u", image.Own{})
+		if h.wantError(err, failure); len(h.asked) != requests {
+			t.Errorf("got %d requests so far, want %d", len(h.asked), requests)
+		}
+	}
+	const failure = "h2 cannot say whether it uses the image: no route"
+	want(t.Context(), "", 1)
+	delete(h.used, "h2")
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	want(cancelled, failure, 2) // The host is not to blame for this one.
+	want(t.Context(), failure, 3)
+
+	remembered, _ := h.silentHosts.Load("h2")
+	last := remembered.(unanswered)
+	h.silentHosts.Store("h2", unanswered{last.at.Add(time.Hour), last.err})
+	h.used["h2"] = false
+	want(t.Context(), failure, 3)
+	h.silentHosts.Store("h2", unanswered{last.at.Add(-usersRetry), last.err})
+	want(t.Context(), "", 4)
+}
+
+func TestWhetherOtherHostsUseASharedImage(t *testing.T) {
+	off, ended := func(p *core.Protection) { p.Phase = core.Off }, map[string]core.Ended{"g1": {Off: true}}
+	for name, c := range map[string]struct {
+		prepare         func(*shareHost)
+		used, cancelled bool
+		failure         string
+	}{
+		"the guest runs":        {prepare: func(*shareHost) {}},
+		"h2 uses it":            {prepare: func(h *shareHost) { h.edit(off); h.used["h2"] = true }, used: true},
+		"the guest is off":      {prepare: func(h *shareHost) { h.edit(off) }, failure: "h3 cannot say"},
+		"unprotected":           {prepare: func(h *shareHost) { h.s.Protections = nil }},
+		"unprotected while off": {prepare: func(h *shareHost) { h.s.Protections, h.s.Ended = nil, ended }, failure: "h3 cannot say"},
+		"protected again":       {prepare: func(h *shareHost) { h.s.Ended = ended }},
+		"the caller gives up":   {prepare: func(*shareHost) {}, cancelled: true, failure: "context canceled"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newShareHost(t)
+			delete(h.used, "h3")
+			c.prepare(h)
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			if c.cancelled {
+				cancel()
+			}
+			used, err := h.usedElsewhere(ctx, "g1", "u", image.Own{})
+			if h.wantError(err, c.failure); used != c.used || h.askedHosts() != "h2 h3" {
+				t.Errorf("got %t from %q, want %t from the other hosts", used, h.askedHosts(), c.used)
+			}
+		})
+	}
+}
+
+func TestOwnImagesAreReportedWhenTheyChange(t *testing.T) {
+	known := func(h *shareHost) {
+		h.edit(func(p *core.Protection) {
+			p.ImageHosts = []core.ImageHost{{Name: "h1", Shared: []core.SharedImage{h.shared}}}
+		})
+	}
+	local := func(h *shareHost) { h.editImage(func(o *image.Own) { o.Shared = false }) }
+	forget := func(h *shareHost) { must(h.t, os.Remove(h.recordFile())) }
+	for name, c := range map[string]struct {
+		prepare         func(*shareHost)
+		reports, shared bool
+		failure         string
+	}{
+		"a shared image":       {prepare: func(*shareHost) {}, reports: true, shared: true},
+		"a local image":        {prepare: local, reports: true},
+		"it is known":          {prepare: known},
+		"it is gone":           {prepare: func(h *shareHost) { known(h); forget(h) }, reports: true},
+		"there never was one":  {prepare: forget},
+		"a namesake":           {prepare: func(h *shareHost) { h.edit(func(p *core.Protection) { p.UUID = "other" }) }},
+		"an older host":        {prepare: (*shareHost).downgrade},
+		"an unreadable record": {prepare: (*shareHost).breakRecord, failure: "read the record"},
+		"a new generation":     {prepare: func(h *shareHost) { h.err = core.ErrStaleGeneration }, reports: true, shared: true},
+		"no leader":            {prepare: func(h *shareHost) { h.err = errors.New("no leader") }, reports: true, shared: true, failure: "no leader"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newShareHost(t)
+			c.prepare(h)
+			if h.wantError(h.ReportOwn(t.Context(), "g1", "u"), c.failure); (len(h.proposed) == 1) != c.reports {
+				t.Errorf("got %+v, want a report: %t", h.proposed, c.reports)
+			}
+			for _, got := range h.proposed {
+				if got.Kind != core.ImagesRecorded || got.Generation != 5 || slices.Contains(got.ImageHost.Shared, h.shared) != c.shared ||
+					!c.shared && len(got.ImageHost.Shared) > 0 {
+					t.Errorf("got %+v with %+v, want the shared image in it: %t", got, got.ImageHost, c.shared)
+				}
+			}
+		})
+	}
+}
+
+func TestSessionReportsItsOwnImages(t *testing.T) {
+	h := newShareHost(t)
+	if h.record(); len(h.proposed) != 1 {
+		t.Errorf("got %+v, want one report", h.proposed)
+	}
+}
+
+// g1 runs on h1 from a copy of its second disk. The image of that disk belongs to h2, which is down.
+func TestWhenThePrimarySetsAsideTheImageOfAnotherHost(t *testing.T) {
+	edit := func(change func(*core.Protection)) func(*shareHost) { return func(h *shareHost) { h.edit(change) } }
+	// atRename does something just before the rename, once h3 has answered.
+	atRename := func(do func(*shareHost) (lease time.Duration)) func(*shareHost) {
+		return func(h *shareHost) {
+			h.Lease = func(core.State) time.Time {
+				if len(h.asked) == 0 {
+					return time.Now().Add(time.Hour)
+				}
+				return time.Now().Add(do(h))
+			}
+		}
+	}
+	const all = "h2 h3"
+	for name, c := range map[string]struct {
+		prepare        func(*shareHost)
+		aside          bool
+		asked, failure string
+	}{
+		"h2 is down":            {prepare: func(*shareHost) {}, aside: true, asked: all},
+		"h2 was removed":        {prepare: func(h *shareHost) { delete(h.s.Nodes, "h2") }, aside: true, asked: "h3"},
+		"h2 is up":              {prepare: func(h *shareHost) { h.used["h2"] = false }, asked: "h2"},
+		"h2 is the backup host": {prepare: edit(func(p *core.Protection) { p.Backup = "h2" })},
+		"h2 has diverged":       {prepare: edit(func(p *core.Protection) { p.Diverged = []string{"h2"} })},
+		"a new generation":      {prepare: edit(func(p *core.Protection) { p.Generation++ })},
+		"another primary":       {prepare: edit(func(p *core.Protection) { p.Primary = "h3" })},
+		"an older host":         {prepare: (*shareHost).downgrade},
+		"no lease":              {prepare: func(h *shareHost) { h.Lease = nil }},
+		"no share":              {prepare: func(h *shareHost) { h.Libvirt.Images.Shared = nil }},
+		"h1 has a record too": {prepare: edit(func(p *core.Protection) {
+			p.ImageHosts = append(p.ImageHosts, core.ImageHost{Name: "h1", Shared: p.ImageHosts[0].Shared})
+		})},
+		"the guest is on another image": {prepare: func(h *shareHost) { h.define("g1", shareGuestUUID, "/os", "/data") }},
+		"a namesake is on a copy":       {prepare: edit(func(p *core.Protection) { p.UUID = shareCloneUUID })},
+		"libvirt is missing":            {prepare: func(h *shareHost) { h.Libvirt.Close() }, failure: "g1.qcow2 for h2"},
+
+		"a guest uses it here":    {prepare: func(h *shareHost) { h.define("clone", shareCloneUUID, h.path) }, asked: "h2"},
+		"a guest may use it here": {prepare: (*shareHost).breakRecord, asked: "h2", failure: "read the record"},
+		"a guest uses it on h3":   {prepare: func(h *shareHost) { h.used["h3"] = true }, asked: all},
+		"the guest is off":        {prepare: edit(func(p *core.Protection) { p.Phase = core.Off }), asked: all},
+		"the lease ends":          {prepare: atRename(func(*shareHost) time.Duration { return -time.Hour }), asked: all},
+		"the rename fails": {prepare: atRename(func(h *shareHost) time.Duration {
+			must(h.t, os.Remove(h.path))
+			return time.Hour
+		}), asked: all, failure: "no such file"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newShareHost(t)
+			delete(h.used, "h2")
+			h.define("g1", shareGuestUUID, "/os", h.Libvirt.Images.Own+"/g1/4/vdb.raw")
+			h.shared.Target = "vdb"
+			h.edit(func(p *core.Protection) {
+				p.UUID, p.Primary, p.ImageHosts = shareGuestUUID, "h1", []core.ImageHost{{Name: "h2", Shared: []core.SharedImage{h.shared}}}
+			})
+			c.prepare(h)
+			p := h.s.Protections["g1"]
+			p.Generation = 5
+			h.wantError(h.SetAsideForOthers(t.Context(), p), c.failure)
+			h.wantAside(c.aside)
+			if got := h.askedHosts(); got != c.asked || (h.log.Len() > 0) != c.aside {
+				t.Errorf("got requests to %q and the log %q, want %q, and an entry only for a rename", got, &h.log, c.asked)
+			}
+		})
+	}
+}
+
+func TestWhenARenamedImageGetsItsNameBack(t *testing.T) {
+	here := func(h *shareHost) { h.edit(func(p *core.Protection) { p.Primary = "h1" }) }
+	for name, c := range map[string]struct {
+		prepare func(*shareHost)
+		back    bool
+	}{
+		"the guest has settled": {func(*shareHost) {}, false},
+		"the guest is here":     {here, true},
+		"the guest is lost":     {func(h *shareHost) { h.edit(func(p *core.Protection) { p.Phase = core.Lost }) }, true},
+		"another guest uses it": {func(h *shareHost) { h.define("clone", shareCloneUUID, h.path) }, true},
+		"this host is cut off":  {func(h *shareHost) { here(h); h.Lease = nil }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newShareHost(t)
+			must(t, os.Rename(h.path, h.aside))
+			c.prepare(h)
+			must(t, h.CatchUpOwn(t.Context(), "g1", "u"))
+			h.wantAside(!c.back)
+		})
+	}
+}
+
+func TestRenamedImageIsNotMistakenForADeletedOne(t *testing.T) {
+	h := newShareHost(t)
+	must(t, os.Rename(h.path, h.aside))
+	if o := h.setAside(); !o.IsAside || o.Aside != h.aside {
+		t.Errorf("got %+v, want it set aside under the name that it has", o)
+	}
+
+	h = newShareHost(t)
+	must(t, errors.Join(os.Rename(h.path, h.aside), os.Mkdir(h.recordFile()+"-other", 0o700)))
+	h.editImage(func(o *image.Own) { o.Target = "vdb" }) // The guest has not left this disk, so only the search can fail.
+	h.wantError(h.SetAside(t.Context(), "g1", "u", guestOnCopy), "read the record")
+}
