@@ -66,29 +66,52 @@ func Places(ctx context.Context, h *virt.Host, uuid, definition string, here boo
 			if !o.Is(path) {
 				p.Name, p.own = "", Own{}
 			}
-			if name, err := nameToChange(ctx, path); err == nil {
-				p.Name = name
-			}
 		}
 		special := func(tag string) bool { return disk.FindElement(".//"+tag) != nil }
-		if !guestxml.IsWritableElement(disk) || p.Name == "" || p.Format != "raw" && p.Format != "qcow2" ||
+		if !guestxml.IsWritableElement(disk) || p.Format != "raw" && p.Format != "qcow2" ||
 			slices.ContainsFunc([]string{"encryption", "slices", "dataStore", "shareable"}, special) {
 			continue
 		}
-		// Without its image, the directory may be an empty mount point.
-		deleted := func() bool {
-			return p.own.Name != "" && !p.own.Block && storageid.Resolve(ctx, p.own.ID).State == storageid.Gone
-		}
-		if isFile(ctx, p.Name) || p.own.IsAside && isFile(ctx, p.own.Aside) || deleted() {
+		switch found, err := p.find(ctx); {
+		case err != nil:
+			return nil, fmt.Errorf("examine the image of disk %s: %w", virt.TargetDev(disk), err)
+		case found:
 			places[virt.TargetDev(disk)] = p
 		}
 	}
 	return places, nil
 }
 
-func isFile(ctx context.Context, path string) bool {
+// find sets Name for an image that the guest runs from, and reports whether a new file can take that name.
+func (p *Place) find(ctx context.Context) (bool, error) {
+	if !p.Left {
+		if name, err := nameToChange(ctx, p.Path); err == nil {
+			p.Name = name
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return false, err
+		}
+	}
+	if p.Name == "" {
+		return false, nil
+	}
+	found, err := isFile(ctx, p.Name)
+	if !found && err == nil && p.own.IsAside {
+		found, err = isFile(ctx, p.own.Aside)
+	}
+	if found || err != nil {
+		return found, err
+	}
+	// Without its image, the directory may be an empty mount point.
+	return !p.own.Block && storageid.Resolve(ctx, p.own.ID).State == storageid.Gone, nil
+}
+
+// isFile reports whether path leads to a regular file. It returns an error if that is unknown.
+func isFile(ctx context.Context, path string) (bool, error) {
 	info, err := statImage(ctx, path)
-	return err == nil && info.Mode().IsRegular()
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil && info.Mode().IsRegular(), err
 }
 
 // Replacement exchanges a guest's own image for a new file in the same directory.
@@ -98,7 +121,7 @@ type Replacement struct {
 	Old  string // the own image, before it gets a dated name; empty if it is gone, or keeps the name that it has
 	Kept string // where the own image is afterwards; empty if it is gone
 
-	retired, placed bool
+	retired, placed renaming
 }
 
 // Replacement plans to give a file the place's name. The guest must be off, and defined is the image that its definition
@@ -121,7 +144,10 @@ func (p Place) Replacement(ctx context.Context, h *virt.Host, uuid, defined, fil
 		return nil, err
 	case !free:
 		r.Old = p.Name
-	case p.own.IsAside && isFile(ctx, p.own.Aside):
+	case p.own.IsAside:
+		if found, err := isFile(ctx, p.own.Aside); !found {
+			return r, err
+		}
 		above, err := OverlaysOn(ctx, h, uuid, p.own)
 		used, useErr := usedByOthers(ctx, h, uuid, p.own.Aside)
 		if len(above) > 0 || used || errors.Join(err, useErr) != nil { // They would not find it under a dated name.
@@ -194,48 +220,72 @@ func (r *Replacement) Retire(ctx context.Context) error {
 				return os.Chmod(pinned, old.Mode().Perm())
 			})
 		})
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	if r.Old == "" {
 		return nil
 	}
-	return renameToFree(ctx, r.Old, r.Kept, &r.retired)
+	return r.retired.do(ctx, r.Old, r.Kept)
 }
 
 // Complete gives the new file the name of the own image.
 func (r *Replacement) Complete(ctx context.Context, h *virt.Host) error {
 	defer refreshPoolOf(ctx, h, r.Name)
-	return renameToFree(ctx, r.New, r.Name, &r.placed)
+	return r.placed.do(ctx, r.New, r.Name)
 }
+
+// Withdraw reverses Complete, as far as it has come.
+func (r *Replacement) Withdraw(ctx context.Context) error { return r.placed.undo(ctx) }
 
 // Undo reverses Complete and Retire, as far as they have come.
 func (r *Replacement) Undo(ctx context.Context, h *virt.Host) error {
 	defer refreshPoolOf(ctx, h, r.Name)
-	if r.placed {
-		if err := renameToFree(ctx, r.Name, r.New, new(bool)); err != nil {
-			return err
-		}
-		r.placed = false
+	if err := r.Withdraw(ctx); err != nil {
+		return err
 	}
-	if r.retired {
-		if err := renameToFree(ctx, r.Kept, r.Old, new(bool)); err != nil {
-			return fmt.Errorf("the previous image is still %s: %w", r.Kept, err)
-		}
-		r.retired = false
+	if err := r.retired.undo(ctx); err != nil {
+		return fmt.Errorf("the previous image may still be %s: %w", r.Kept, err)
 	}
 	return nil
 }
 
-// renameToFree renames a file within its directory, unless the new name is taken. It sets done once the file has that
-// name, even if the directory cannot be flushed afterwards.
-func renameToFree(ctx context.Context, from, to string, done *bool) error {
+// renaming is a rename within one directory that can be reversed. It is zero until the rename has been tried.
+type renaming struct {
+	from, to string
+	err      error // The rename may have taken effect nevertheless.
+}
+
+// do renames a file, unless the new name is taken.
+func (n *renaming) do(ctx context.Context, from, to string) error {
 	if free, err := isFree(ctx, to); !free {
 		return fmt.Errorf("rename %s to %s: %w", from, to, cmp.Or(err, fs.ErrExist))
 	}
-	err := changeEntry(ctx, from, func(pinned string) error {
+	*n = renaming{from, to, changeEntry(ctx, from, func(pinned string) error {
 		return os.Rename(pinned, filepath.Join(filepath.Dir(pinned), filepath.Base(to)))
-	})
-	*done = err == nil || isFile(ctx, to)
-	return err
+	})}
+	return n.err
+}
+
+// undo gives the file its previous name. It fails if the outcome of the rename is unknown.
+func (n *renaming) undo(ctx context.Context) error {
+	if n.to == "" {
+		return nil
+	}
+	if n.err != nil {
+		renamed, err := isFile(ctx, n.to)
+		if !renamed && errors.Is(n.err, storageid.ErrStalled) { // It may yet overwrite a file that gets the name.
+			return n.err
+		}
+		if !renamed {
+			return err
+		}
+	}
+	if err := new(renaming).do(ctx, n.to, n.from); err != nil {
+		return err
+	}
+	*n = renaming{}
+	return nil
 }
 
 // Attach makes a <disk> element use the place's name. current is the disk's element in the guest's present definition,
