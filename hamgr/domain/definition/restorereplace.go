@@ -96,7 +96,10 @@ func (p *RestorePlan) planReplacements(ctx context.Context, images map[string]st
 			continue
 		}
 		for _, e := range slices.Backward(earlier) { // An interrupted rollback may have renamed the image already.
-			if _, err := os.Stat(e.Path); r.Kept == "" && e.UUID == p.from.UUID && e.Original == r.Path && err == nil {
+			if r.Kept != "" || e.UUID != p.from.UUID || e.Original != r.Path {
+				continue
+			}
+			if _, err := os.Stat(e.Path); !errors.Is(err, fs.ErrNotExist) {
 				r.Kept = e.Path
 			}
 		}
@@ -173,8 +176,14 @@ func (p *RestorePlan) Images(given map[string]string) map[string]string {
 	return images
 }
 
-// putImagesBack undoes replaceImages.
+// putImagesBack undoes replaceImages. No old image gets its name back while a new one still has its place.
 func (p *RestorePlan) putImagesBack(ctx context.Context) (err error) {
+	for _, r := range p.replacements {
+		err = errors.Join(err, r.Withdraw(ctx))
+	}
+	if err != nil {
+		return err
+	}
 	for _, r := range p.replacements {
 		err = errors.Join(err, r.Undo(ctx, p.host))
 	}
