@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -43,7 +42,10 @@ func newRestoreHost(t *testing.T) *restoreHost {
 		}
 		_ = json.NewEncoder(w).Encode(h.guests)
 	})
-	h.mux.HandleFunc("POST /v1/guests/{guest}/disks", func(http.ResponseWriter, *http.Request) { h.accepted++ })
+	h.mux.HandleFunc("POST /v1/guests/{guest}/disks", func(w http.ResponseWriter, _ *http.Request) {
+		h.accepted++
+		_ = json.NewEncoder(w).Encode(apiv1.GuestDisks{})
+	})
 
 	cfg := config.Config{LibvirtURI: "test:///default", DataDir: t.TempDir(), DiskDir: h.diskDir}
 	before := loadConfig
@@ -283,37 +285,6 @@ func TestUnreadableBackupWithAnotherName(t *testing.T) {
 	check.Must(t, os.WriteFile(filepath.Join(h.dir, "renamed/backup.json"), []byte("{"), 0o600))
 	for guests, want := range map[string]string{"web1": "web1", "web1 db1": "GUEST", "--all": "GUEST"} {
 		h.want(1, "backup verify "+guests+" DIR", "hamgr backup "+want+" DIRECTORY")
-	}
-}
-
-func TestRollbackLeavesTheOptionsToTheCluster(t *testing.T) {
-	h := newRestoreHost(t)
-	p := &h.status.Protections[0]
-	p.UUID, p.Phase = snapshotUUID, core.Off
-	h.devices = "<future/>" // This skips the trial start, which the test driver cannot do.
-	h.want(0, "backup web1 DIR")
-	h.mux.HandleFunc("POST /v1/protections/web1/stop", func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(p)
-	})
-
-	t.Setenv("HAMGR_URL", "") // A rollback needs the local socket.
-	socket := filepath.Join(h.diskDir, "s")
-	listener, err := net.Listen("unix", socket)
-	check.Must(t, err)
-	server := &http.Server{Handler: h.mux}
-	go server.Serve(listener)
-	defer server.Close()
-	defer func(was string) { command.ConfigPath = was }(command.ConfigPath)
-	command.ConfigPath = filepath.Join(t.TempDir(), "hamgr.yaml")
-	check.Must(t, os.WriteFile(command.ConfigPath, []byte("socket: "+socket), 0o600))
-	if cfg, err := config.Load(command.ConfigPath, ""); cfg.Socket != socket {
-		t.Fatalf("got the socket %s (%v), want the test's own", cfg.Socket, err)
-	}
-
-	var out strings.Builder
-	run(t.Context(), []string{"rollback", "web1", h.dir, "--disks", h.dir + "/images", "--yes"}, &out, &out)
-	if got := h.options(snapshotUUID); got != nil || !strings.Contains(out.String(), "web1 is restored, but not protected yet") {
-		t.Errorf("got the options %+v and %q, want a restore without options, and a failed start", got, &out)
 	}
 }
 

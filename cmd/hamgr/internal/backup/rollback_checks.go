@@ -60,7 +60,8 @@ func (r *rollback) findPlaces(ctx context.Context, plan *definition.RestorePlan)
 		return nil
 	}
 	if r.places, err = plan.Places(ctx, r.moveTo == ""); err != nil {
-		return err
+		return apiv1.Failure(apiv1.CodeFailed, "fix this, or pass --disks with a directory for the restored images",
+			"%s was not rolled back: %v", r.guest, err)
 	}
 	outputs := r.outputs()
 	for _, target := range r.from.Targets {

@@ -41,6 +41,8 @@ func TestRollbackOfEncryptedDisksChecksItsDirectory(t *testing.T) {
 			if (err != nil) != c.refused || err != nil && !strings.Contains(err.Error(), "must stay encrypted") {
 				t.Errorf("got %v, want %+v", err, c)
 			}
+			r.inPlace = true // The directory may then stay unused.
+			check.Must(t, r.checkGuest(t.Context(), archive.Backup{UUID: guest.UUID}))
 		}
 	})
 }
