@@ -71,6 +71,7 @@ func (l *leftImage) unprotect(change func(*core.Ended)) {
 func (l *leftImage) wantAside(want bool) {
 	l.Helper()
 	l.must(l.a.tendOwnImages(l.Context(), oldUUID, &ownGuest{problem: l.problem}))
+	l.a.work.Wait() // The examination reads the record, which the test may break next.
 	if _, err := os.Stat(l.path); (err != nil) != want {
 		l.Fatalf("got %v for the image's name, want it to be set aside: %t", err, want)
 	}

@@ -404,7 +404,6 @@ func TestSetAsideImageIsExamined(t *testing.T) {
 	l.must(errors.Join(w.Close(), f.Close()))
 	l.editImage(func(o *image.Own) { o.Format = "qcow2" })
 	l.wantAside(true)
-	l.a.work.Wait()
 	if o := l.record().Images[0]; !o.Checked {
 		t.Errorf("got %+v, want it checked", o)
 	}

@@ -373,7 +373,6 @@ func TestProblemOfAGuestOnACopyOutlastsAFailedCheck(t *testing.T) {
 	l.define(fileDisk(l.addCopy("vda.raw", nil)))
 	l.protect(func(p *core.Protection) { p.Primary = "h1" })
 	l.wantAside(true)
-	l.a.work.Wait()
 
 	connected := l.a.node.Libvirt
 	l.a.node.Libvirt = failingLibvirt(t)
