@@ -83,7 +83,7 @@ func (p *RestorePlan) planReplacements(ctx context.Context, images map[string]st
 	if err != nil {
 		return err
 	}
-	earlier, _ := ReplacedImages(p.from.KeepDir) // It only serves the snapshots.
+	earlier, unread := ReplacedImages(p.from.KeepDir)
 
 	for target, place := range p.places {
 		disks := disksAt(current, target)
@@ -91,6 +91,9 @@ func (p *RestorePlan) planReplacements(ctx context.Context, images map[string]st
 			continue
 		}
 		r, err := place.Replacement(ctx, p.host, p.from.UUID, guestxml.DiskSource(disks[0]), images[target])
+		if err == nil && r.Kept == "" { // The snapshots could not follow an image whose dated name is unknown.
+			err = unread
+		}
 		if err != nil {
 			p.warn("the restored image of %s is not named %s: %v", target, place.Path, err)
 			continue

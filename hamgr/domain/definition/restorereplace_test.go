@@ -237,6 +237,22 @@ func TestRenamedImageThatCannotBeExaminedIsNotGone(t *testing.T) {
 	b.wantFile(b.own["vdb"], "Friday")
 }
 
+func TestUnreadableRecordOfARollbackLeavesAFreeNameFree(t *testing.T) {
+	b := newReplaceBed(t)
+	record := filepath.Join(b.from.KeepDir, "1", replacedName)
+	check.Must(t, errors.Join(os.Rename(b.own["vda"], b.dir+"/interrupted"), os.MkdirAll(record, 0o700)))
+
+	_, err := b.rollback.Install(t.Context(), b.restored)
+	check.Must(t, err)
+	b.wantFile(b.own["vdb"], "Monday")
+	if _, err := os.Stat(b.own["vda"]); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v, want no new image under the name that the snapshot has", err)
+	}
+	if !strings.Contains(b.definition(), b.restored["vda"]) || !strings.Contains(strings.Join(b.rollback.Warnings, "\n"), record) {
+		t.Errorf("got %s and the warnings %q, want a new name for vda", b.definition(), b.rollback.Warnings)
+	}
+}
+
 func TestListOfReplacedImages(t *testing.T) {
 	b := &restoreBed{T: t, from: FromBackup{KeepDir: t.TempDir() + "/keep"}}
 	want := func(dir string, wantErr error, images ...ReplacedImage) {
