@@ -187,7 +187,11 @@ func (p *RestorePlan) keep(ctx context.Context, r *Replaced) error {
 	}
 	if p.current != "" {
 		r.Definition = filepath.Join(dir, "domain.xml")
-		if err := durable.Replace(r.Definition, []byte(p.previousDefinition(ctx))); err != nil {
+		previous, err := p.previousDefinition(ctx)
+		if err == nil {
+			err = durable.Replace(r.Definition, []byte(previous))
+		}
+		if err != nil {
 			return err
 		}
 	}

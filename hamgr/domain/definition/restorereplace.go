@@ -1,6 +1,7 @@
 package definition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,12 +129,15 @@ func (p *RestorePlan) withPlaces(text string) (string, error) {
 }
 
 // previousDefinition returns the current definition with the names that its images are about to get.
-func (p *RestorePlan) previousDefinition(ctx context.Context) string {
+func (p *RestorePlan) previousDefinition(ctx context.Context) (string, error) {
 	t, err := guestxml.ReadTree(p.current)
-	if err != nil || !p.repoint(ctx, t.Element, (*image.Replacement).PointAtKept) {
-		return p.current
+	if err != nil {
+		return "", err
 	}
-	return t.String()
+	if changed, err := p.repoint(ctx, t.Element, (*image.Replacement).PointAtKept); !changed || err != nil {
+		return p.current, err
+	}
+	return t.String(), nil
 }
 
 // replaceImages records the dated names beside r.Definition, and exchanges the images.
@@ -201,15 +205,28 @@ func (r Replaced) imagesRecord() string {
 }
 
 // pointer is a method of image.Replacement that changes the references to its image.
-type pointer func(*image.Replacement, context.Context, *virt.Host, *etree.Element) bool
+type pointer func(*image.Replacement, context.Context, *virt.Host, *etree.Element) (changed bool, err error)
 
-func (p *RestorePlan) repoint(ctx context.Context, e *etree.Element, point pointer) (changed bool) {
+func (p *RestorePlan) repoint(ctx context.Context, e *etree.Element, point pointer) (changed bool, _ error) {
 	for _, r := range p.replacements {
-		changed = point(r, ctx, p.host, e) || changed
+		found, err := point(r, ctx, p.host, e)
+		if err != nil {
+			return false, err
+		}
+		changed = changed || found
 	}
-	return changed
+	return changed, nil
 }
 
 func (p *RestorePlan) repointSnapshots(ctx context.Context, point pointer) error {
-	return editSnapshots(ctx, p.host, p.from.Name, func(e *etree.Element) bool { return p.repoint(ctx, e, point) })
+	var unknown error
+	err := editSnapshots(ctx, p.host, p.from.Name, func(e *etree.Element) bool {
+		changed, err := p.repoint(ctx, e, point)
+		unknown = cmp.Or(unknown, err)
+		return changed
+	})
+	if err != nil { // After a timeout, the function may still be running.
+		return err
+	}
+	return unknown
 }

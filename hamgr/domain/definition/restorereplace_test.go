@@ -333,13 +333,36 @@ func TestReferenceToAnyReplacedImageCounts(t *testing.T) {
 	p := &RestorePlan{replacements: map[string]*image.Replacement{"vda": {}, "vdb": {}}}
 	for found := range 3 {
 		calls := 0
-		changed := p.repoint(t.Context(), nil, func(*image.Replacement, context.Context, *virt.Host, *etree.Element) bool {
+		point := func(*image.Replacement, context.Context, *virt.Host, *etree.Element) (bool, error) {
 			calls++
-			return calls == found
-		})
+			return calls == found, nil
+		}
+		changed, err := p.repoint(t.Context(), nil, point)
+		check.Must(t, err)
 		if changed != (found > 0) || calls != 2 {
 			t.Errorf("a reference to image %d: got %t after %d images", found, changed, calls)
 		}
+	}
+}
+
+func TestReferenceThatCannotBeLookedUpStopsARollback(t *testing.T) {
+	b := newReplaceBed(t)
+	p := b.rollback
+	check.Must(t, p.planReplacements(t.Context(), b.restored))
+	closed, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	check.Must(t, closed.Close())
+	b.snapshotOf("wednesday", b.with(diskByVolume))
+
+	point := func(r *image.Replacement, _ context.Context, _ *virt.Host, e *etree.Element) (bool, error) {
+		return r.PointAtKept(t.Context(), closed, e)
+	}
+	if err := p.repointSnapshots(t.Context(), point); err == nil {
+		t.Error("got no error for a snapshot")
+	}
+	p.host, p.current = closed, b.with(diskByVolume)
+	if err := p.keep(t.Context(), &Replaced{}); err == nil {
+		t.Error("got no error for the previous definition")
 	}
 }
 

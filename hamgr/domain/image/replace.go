@@ -306,27 +306,33 @@ func (p Place) Attach(disk, current *etree.Element) {
 }
 
 // PointAtKept makes the references to the own image in a definition or a snapshot follow it to Kept. It reports whether
-// there were any.
-func (r *Replacement) PointAtKept(ctx context.Context, h *virt.Host, e *etree.Element) bool {
-	return r.Kept != "" && repoint(ctx, h, e, r.Kept, r.Path, r.Name)
+// there were any, and fails if a volume may be one.
+func (r *Replacement) PointAtKept(ctx context.Context, h *virt.Host, e *etree.Element) (bool, error) {
+	if r.Kept == "" {
+		return false, nil
+	}
+	return repoint(ctx, h, e, r.Kept, r.Path, r.Name)
 }
 
 // PointBack reverses PointAtKept once Undo has given the own image its name again.
-func (r *Replacement) PointBack(ctx context.Context, h *virt.Host, e *etree.Element) bool {
-	return (r.Old != "" || r.Left) && r.Kept != "" && repoint(ctx, h, e, r.Path, r.Kept)
+func (r *Replacement) PointBack(ctx context.Context, h *virt.Host, e *etree.Element) (changed bool, _ error) {
+	if (r.Old != "" || r.Left) && r.Kept != "" {
+		changed, _ = repoint(ctx, h, e, r.Path, r.Kept) // PointAtKept has written paths, so no volume matters.
+	}
+	return changed, nil
 }
 
-func repoint(ctx context.Context, h *virt.Host, e *etree.Element, to string, from ...string) (changed bool) {
+func repoint(ctx context.Context, h *virt.Host, e *etree.Element, to string, from ...string) (changed bool, err error) {
 	for _, source := range e.FindElements(".//disk//source") {
 		path := nameOf(source)
 		if source.SelectAttr("pool") != nil {
-			at, _ := volume.Locate(ctx, h, path) // A volume that is not found is another one.
-			path = at.Path
+			at, unknown := volume.Locate(ctx, h, path) // A volume that is not found is another one.
+			path, err = at.Path, cmp.Or(err, unknown)
 		}
 		if path != "" && slices.Contains(from, path) {
 			setPath(source, to, false)
 			changed = true
 		}
 	}
-	return changed
+	return changed, err
 }

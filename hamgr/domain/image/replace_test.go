@@ -476,6 +476,17 @@ func TestRestoredDiskIsAttachedAtItsPlace(t *testing.T) {
 	}
 }
 
+func TestVolumeThatCannotBeLookedUpMayBeTheReplacedImage(t *testing.T) {
+	g := newRollbackGuest(t)
+	r, h := g.replacement(), withoutLibvirt(t, g.h)
+	e := replacedElement(t, "<domain>"+volumeToReplace+fileDisk("vdb", r.Kept)+"</domain>")
+	_, err := r.PointAtKept(t.Context(), h, e)
+	wantError(t, err, "connect to libvirt")
+	if changed, err := r.PointBack(t.Context(), h, e); !changed || err != nil {
+		t.Errorf("got %t and %v, want the way back to need no volume", changed, err)
+	}
+}
+
 func TestSnapshotsFollowAReplacedImage(t *testing.T) {
 	g := newRollbackGuest(t)
 	g.startPool()
@@ -485,7 +496,7 @@ func TestSnapshotsFollowAReplacedImage(t *testing.T) {
 	toKept, back := (*Replacement).PointAtKept, (*Replacement).PointBack
 	for name, c := range map[string]struct {
 		r            Replacement
-		point        func(*Replacement, context.Context, *virt.Host, *etree.Element) bool
+		point        func(*Replacement, context.Context, *virt.Host, *etree.Element) (bool, error)
 		source, want string // want is empty if nothing changes
 	}{
 		"by its link":           {renamed, toKept, "file='" + link + "'", kept},
@@ -501,7 +512,8 @@ func TestSnapshotsFollowAReplacedImage(t *testing.T) {
 	} {
 		e := replacedElement(t, "<domainsnapshot><domain><disk><source "+c.source+"/></disk></domain></domainsnapshot>")
 		before := guestxml.Text(e)
-		changed := c.point(&c.r, t.Context(), g.h, e)
+		changed, err := c.point(&c.r, t.Context(), g.h, e)
+		must(t, err)
 		got := nameOf(e.FindElement(".//source"))
 		if guestxml.Text(e) == before {
 			got = ""
