@@ -385,6 +385,23 @@ func TestStoppedGuestAvoidsALinkThatHasBeenReplaced(t *testing.T) {
 	g.wantBase(g.own.Aside)
 }
 
+func TestDanglingLinkOnAnotherFileSystemIsNoOtherFile(t *testing.T) {
+	check.NeedRoot(t)
+	g, dir := offOnItsOverlay(t), t.TempDir()
+	must(t, unix.Mount("tmpfs", dir, "tmpfs", 0, ""))
+	defer func() { must(t, unix.Unmount(dir, 0)) }()
+	link := dir + "/link"
+	must(t, os.Symlink(g.own.Name, link))
+	g.changeOwn(func(o *Own) { o.Path, o.Source = link, link })
+	g.lend().End(t.Context())
+	g.left().tidy(true)
+	g.wantBase(link)
+
+	must(t, os.Rename(writeImage(t, link+".restored"), link))
+	g.left().tidy(true)
+	g.wantBase(g.own.Aside)
+}
+
 // virsh start opens whatever has the owner's name.
 func TestGuestOnTopOfAnotherImageIsNotReplicated(t *testing.T) {
 	g := startOnLoan(t)

@@ -78,7 +78,7 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	}
 
 	entry, err := lookAt(ctx, o.Name)
-	if entry.exists || o.Path != o.Name && o.resolve(ctx, o.Path).State == storageid.Changed { // Path may be a link.
+	if entry.exists || o.linkLeadsElsewhere(ctx) {
 		err = errors.Join(err, e.avoidTakenName(ctx, *o))
 	}
 	// A retired image may still lie below an external snapshot, but its owner may do anything with the name.
@@ -87,6 +87,15 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	}
 	used, err := InUse(ctx, e.host, []string{o.Name}, e.uuid)
 	return !used && err == nil, err
+}
+
+// linkLeadsElsewhere reports whether the owner's link to a set-aside image is known to lead to another file now.
+func (o Own) linkLeadsElsewhere(ctx context.Context) bool {
+	if o.Path == o.Name {
+		return false
+	}
+	_, err := statImage(ctx, o.Path) // A dangling link on another file system also resolves as Changed.
+	return err == nil && o.resolve(ctx, o.Path).State == storageid.Changed
 }
 
 // isReleased reports whether a device that keeps its name belongs to its owner again. It gives no sign of its deletion or
