@@ -285,7 +285,7 @@ func (n *mergeNote) redefine(ctx context.Context, h *virt.Host, own Own, name st
 		if source == nil || !replaced(nameOf(source)) || virt.TargetDev(disk) != n.Target {
 			continue
 		}
-		own.attach(disk, name, n.Format)
+		own.attach(ctx, disk, name, n.Format)
 		if err := h.Redefine(ctx, n.Guest, text, t.String()); err != nil {
 			return err
 		}

@@ -53,7 +53,7 @@ type Own struct {
 	// Retired means that the disk has been detached, or has another image of the owner on this host.
 	Retired bool `json:"retired,omitempty"`
 
-	// Settings is a <disk> element with the owner's <driver> and <source>, and Owner is the value of ownerAttribute.
+	// Settings is a <disk> element with the owner's <driver>, <source> and <backingStore>. Owner is the value of ownerAttribute.
 	Settings string `json:"settings,omitempty"`
 	Owner    string `json:"owner,omitempty"`
 

@@ -601,7 +601,7 @@ func TestReturnedGuestHasItsOwnersSettings(t *testing.T) {
 				tree.FindElement("//driver").CreateAttr("cache", c.edit)
 			}
 
-			o.attach(diskIn(tree, "vda"), o.nameInUse(), "raw")
+			o.attach(t.Context(), diskIn(tree, "vda"), o.nameInUse(), "raw")
 			got, err := tree.Domain()
 			want, unparsed := disk(c.want, source).Domain()
 			must(t, errors.Join(err, unparsed))

@@ -51,7 +51,7 @@ func RecordSettings(ctx context.Context, h *virt.Host, name, uuid string) error 
 func (o *Own) recordSettings(ctx context.Context, defined guestxml.Tree) {
 	if disk := diskIn(defined, o.Target); disk != nil && o.Is(nameOf(disk.SelectElement("source").NotNil())) {
 		settings := etree.NewElement("disk")
-		for _, name := range []string{"driver", "source"} {
+		for _, name := range []string{"driver", "source", "backingStore"} {
 			guestxml.Put(settings, name, virt.CopyElement(disk.SelectElement(name)))
 		}
 		o.Settings = guestxml.Text(settings)
@@ -78,7 +78,7 @@ func diskIn(t guestxml.Tree, target string) *etree.Element {
 	return nil
 }
 
-// setting returns the owner's <driver> or <source>, or nil if that is not known.
+// setting returns an element of the owner's <disk>, or nil if that is not known.
 func (o Own) setting(name string) *etree.Element {
 	t, err := guestxml.ReadTree(o.Settings)
 	if err != nil {
@@ -164,9 +164,9 @@ func copyAttributes(to, from *etree.Element, keys ...string) {
 
 // attach points a <disk> element at the image, under one of its names. It undoes SetSource, except for the settings that the
 // owner has changed since.
-func (o Own) attach(disk *etree.Element, name, format string) {
+func (o Own) attach(ctx context.Context, disk *etree.Element, name, format string) {
 	o.setSource(disk.SelectElement("source"), name)
-	guestxml.Put(disk, "backingStore", nil)
+	guestxml.Put(disk, "backingStore", o.templates(ctx, format))
 	driver, owners := disk.SelectElement("driver").NotNil(), o.setting("driver")
 	driver.CreateAttr("type", format)
 	if owners == nil {
@@ -188,6 +188,19 @@ func (o Own) attach(disk *etree.Element, name, format string) {
 	}
 	copyAttributes(driver, owners, "copy_on_read", "discard_no_unref")
 	guestxml.Put(driver, "metadata_cache", owners.SelectElement("metadata_cache"))
+}
+
+// templates returns the <backingStore> element for an image that is no longer set aside, if the owner's definition had one.
+// After an external snapshot, AppArmor allows only the listed files. They come from the image, because the record may be older.
+func (o Own) templates(ctx context.Context, format string) *etree.Element {
+	if o.setting("backingStore").NotNil().SelectElement("source") == nil {
+		return nil
+	}
+	chain, err := WithTemplates(ctx, Image{Path: cmp.Or(o.Aside, o.Path), Format: format})
+	if err != nil { // libvirt looks for them itself.
+		return nil
+	}
+	return backingStore(chain[1:])
 }
 
 // restoreOwner gives a file back to its owner, or has libvirt do that when the guest stops.

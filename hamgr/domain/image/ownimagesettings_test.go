@@ -18,6 +18,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -95,9 +96,36 @@ func TestSourceOfAReturnedDisk(t *testing.T) {
 		{Own{Settings: owners}, "/b", "file", `<source startupPolicy="optional" file="/b"><seclabel model="dac"/></source>`},
 	} {
 		disk := settingsTree(t, `<disk><driver type="qcow2"/><source file="/overlay"><seclabel model="selinux"/></source><backingStore/></disk>`)
-		c.o.attach(disk.Element, c.name, "raw")
+		c.o.attach(t.Context(), disk.Element, c.name, "raw")
 		if want := `<disk type="` + c.kind + `"><driver type="raw"/>` + c.source + `</disk>`; disk.String() != want {
 			t.Errorf("got %s, want %s", disk, want)
+		}
+	}
+}
+
+func TestTemplatesOfAReturnedDisk(t *testing.T) {
+	dir := t.TempDir()
+	template := writeImage(t, dir+"/template")
+	header := qcow2.Header{BackingFile: template, BackingFormat: "raw"}
+	must(t, os.WriteFile(dir+"/clone", append(header.Bytes(), make([]byte, 512)...), 0o600))
+	must(t, os.WriteFile(dir+"/flat", append(qcow2.Header{}.Bytes(), make([]byte, 512)...), 0o600))
+	listed := `<backingStore><source file="` + template + `"/></backingStore>`
+
+	for name, c := range map[string]struct{ image, aside, owners, want string }{
+		"the owner lists them":        {image: "/clone", owners: listed, want: template},
+		"it keeps its set-aside name": {image: "/missing", aside: dir + "/clone", owners: listed, want: template},
+		"libvirt finds them":          {image: "/clone"},
+		"the owner lists none":        {image: "/clone", owners: "<backingStore/>"},
+		"it has been flattened":       {image: "/flat", owners: listed},
+		"it cannot be examined":       {image: "/missing", owners: listed},
+	} {
+		o := Own{Target: "vda", Path: dir + c.image, Aside: c.aside}
+		o.recordSettings(t.Context(), settingsTree(t,
+			`<domain><devices><disk><source file="`+o.Path+`"/>`+c.owners+`<target dev="vda"/></disk></devices></domain>`))
+		disk := settingsTree(t, `<disk><source file="/overlay"/><backingStore><source file="/base"/></backingStore></disk>`)
+		o.attach(t.Context(), disk.Element, o.Path, "qcow2")
+		if got := nameOf(disk.FindElement("backingStore/source").NotNil()); got != c.want {
+			t.Errorf("%s: got %s, want the template %q", name, disk, c.want)
 		}
 	}
 }
@@ -118,7 +146,7 @@ func TestDriverOfAReturnedDisk(t *testing.T) {
 			return `<disk type="file"><driver type="raw" ` + driver + `</driver><source file="/a"/></disk>`
 		}
 		got := settingsTree(t, disk(c.away))
-		Own{Settings: disk(c.owners)}.attach(got.Element, "/a", "raw")
+		Own{Settings: disk(c.owners)}.attach(t.Context(), got.Element, "/a", "raw")
 		if want := settingsTree(t, disk(c.want)); got.String() != want.String() {
 			t.Errorf("%s: got %s, want %s", name, got, want)
 		}
