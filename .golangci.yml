@@ -18,3 +18,4 @@ linters:
       - {linters: [errcheck], path: '(_test\.go|test/)'}
       - {linters: [revive], text: 'empty-block'} # a loop that reads until nothing is left
       - {linters: [revive], path: 'internal/rtnl/handle\.go', text: 'exported method'} # netlink's, with its names
+      - {linters: [revive], path: 'hamgr/core/restore_test\.go', text: 'built-in function copy'} # moved, and older than the baseline
