@@ -440,7 +440,7 @@ func TestStalledRenameDoesNotOverwriteThePreviousImage(t *testing.T) {
 		calls.during(t, func(c inject.Call) unix.Errno {
 			if c.Name == "rename" && ctx.Err() == nil {
 				close(ctx.expired)
-				<-resumed
+				check.Receive(t, resumed, "the end of the stall")
 			}
 			return 0
 		}, func() {
