@@ -42,6 +42,17 @@ func (c *cluster) needOwnImage(ctx context.Context, g *guest) (ownImage, error) 
 	return g.copies.own["vda"], err
 }
 
+// onOverlay wraps a procedure that calls leaveOwnImage. A guest with a block device only moves instead. That device needs a
+// raw copy, so the host that it leaves is not preferred as the backup host.
+func onOverlay(run action) action {
+	return func(c *cluster, ctx context.Context, g *guest, variant string) error {
+		if slices.Contains(g.disks, blockDevice) {
+			return c.move(ctx, g, "backup")
+		}
+		return run(c, ctx, g, variant)
+	}
+}
+
 // leaveOwnImage moves the guest away from its own image, and lets it write there. Its replica then lies on that image.
 func (c *cluster) leaveOwnImage(ctx context.Context, g *guest) (own ownImage, err error) {
 	err = inOrder(

@@ -13,8 +13,10 @@ type procedure struct {
 	kind     workKind
 	variants []string
 	// run performs the job, and records the expected result in the model. The caller waits for that result.
-	run func(c *cluster, ctx context.Context, g *guest, variant string) error
+	run action
 }
+
+type action func(c *cluster, ctx context.Context, g *guest, variant string) error
 
 // roles select a host by what it does for the step's guest.
 var roles = []string{"primary", "backup", "other"}
@@ -52,10 +54,10 @@ var procedures = []procedure{
 	{"reprotect", 2, unplanned, []string{"in-place", "move-disks"}, (*cluster).reprotect},
 	{"move-disk", 2, unplanned, []string{volumePool, filePool}, (*cluster).moveDisk},
 	{"cut-aside", 1, unplanned, nil, (*cluster).cutSetAside},
-	{"cut-merge", 2, unplanned, slices.Concat(mergeStages, []string{"ended"}), (*cluster).cutMerge},
-	{"cut-lent", 1, unplanned, nil, (*cluster).cutLent},
-	{"take-name", 1, unplanned, nil, (*cluster).takeName},
-	{"lose-base", 1, unplanned, []string{"delete", "overwrite"}, (*cluster).loseBase},
+	{"cut-merge", 2, unplanned, slices.Concat(mergeStages, []string{"ended"}), onOverlay((*cluster).cutMerge)},
+	{"cut-lent", 1, unplanned, nil, onOverlay((*cluster).cutLent)},
+	{"take-name", 1, unplanned, nil, onOverlay((*cluster).takeName)},
+	{"lose-base", 1, unplanned, []string{"delete", "overwrite"}, onOverlay((*cluster).loseBase)},
 	{"rejoin", 1, planned, roles, (*cluster).rejoin},
 	{"downgrade", 1, unplanned, roles, (*cluster).downgrade},
 	{"restore-state", 1, unplanned, []string{"old", "fresh"}, (*cluster).restoreState},
