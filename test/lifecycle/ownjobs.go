@@ -208,14 +208,15 @@ func (c *cluster) cutLent(ctx context.Context, g *guest, _ string) error {
 }
 
 // takeName is an owner who creates a file under the name that the guest's image has given up, as a restore would. The
-// status must say so. The guest must come to that host with its own data, and the file must stay as it is.
+// status must say so. The guest must come to that host with its own data, and the file must stay as it is. Once the owner has
+// removed it, the overlay is merged.
 func (c *cluster) takeName(ctx context.Context, g *guest, _ string) error {
 	own, err := c.leaveOwnImage(ctx, g)
 	if err != nil {
 		return err
 	}
 	delete(g.copies.own, "vda")
-	g.userImages[own.host] = slices.DeleteFunc(g.userImages[own.host], func(path string) bool { return path == own.path })
+	defer func() { g.copies.own["vda"] = own }()
 	soon := func(script string) func() error {
 		return func() error { return c.eventually(ctx, func() error { return c.sh(ctx, own.host, script, own.path) }) }
 	}
@@ -227,10 +228,11 @@ func (c *cluster) takeName(ctx context.Context, g *guest, _ string) error {
 		func() error { return c.moveTo(ctx, g, own.host) },
 		func() error { return c.settle(ctx) },
 		func() error { return c.checkData(ctx, g) },
-		func() error { return c.sh(ctx, own.host, "virsh domblklist %s | grep '^ *vda .*/vda.raw'", g.name) },
 		func() error {
-			return c.sh(ctx, own.host, "echo restored | cmp - %s; rm %[1]s %[1]s"+asideSuffix, own.path)
+			return c.sh(ctx, own.host, "virsh domblklist %s | grep '^ *vda .*/vda.own.qcow2'", g.name)
 		},
+		func() error { return c.sh(ctx, own.host, "echo restored | cmp - %s && rm %[1]s", own.path) },
+		func() error { return c.sh(ctx, own.host, "hamgr disks %s --merge", g.name) },
 	)
 }
 
