@@ -22,6 +22,7 @@ import (
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func (g *returnedGuest) left() leftGuest {
@@ -383,6 +384,18 @@ func TestStoppedGuestAvoidsALinkThatHasBeenReplaced(t *testing.T) {
 	must(t, os.Rename(writeImage(t, link+".restored"), link))
 	g.left().tidy(true)
 	g.wantBase(g.own.Aside)
+}
+
+func TestLinkThatCannotBeExaminedIsReported(t *testing.T) {
+	withInterceptor(t, func(calls *interceptor) {
+		g, link := offOnItsOverlay(t), writeImage(t, t.TempDir()+"/link")
+		g.changeOwn(func(o *Own) { o.Path, o.Source = link, link })
+		calls.failing(t, inject.Call{Name: "statx", Path: link}, func() {
+			if _, err := g.left().tryTidy(g.left().h, true); !errors.Is(err, unix.EIO) {
+				t.Errorf("got %v, want the I/O error", err)
+			}
+		})
+	})
 }
 
 func TestDanglingLinkOnAnotherFileSystemIsNoOtherFile(t *testing.T) {

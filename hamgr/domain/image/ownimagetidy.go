@@ -78,7 +78,8 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	}
 
 	entry, err := lookAt(ctx, o.Name)
-	if entry.exists || o.linkLeadsElsewhere(ctx) {
+	elsewhere, unknown := o.linkLeadsElsewhere(ctx)
+	if err = errors.Join(err, unknown); entry.exists || elsewhere {
 		err = errors.Join(err, e.avoidTakenName(ctx, *o))
 	}
 	// A retired image may still lie below an external snapshot, but its owner may do anything with the name.
@@ -89,13 +90,22 @@ func (e *ownEdit) tidyAside(ctx context.Context, o *Own, protected bool) (taken 
 	return !used && err == nil, err
 }
 
-// linkLeadsElsewhere reports whether the owner's link to a set-aside image is known to lead to another file now.
-func (o Own) linkLeadsElsewhere(ctx context.Context) bool {
+// linkLeadsElsewhere reports whether the owner's link to a set-aside image leads to another file now.
+func (o Own) linkLeadsElsewhere(ctx context.Context) (bool, error) {
 	if o.Path == o.Name {
-		return false
+		return false, nil
 	}
-	_, err := statImage(ctx, o.Path) // A dangling link on another file system also resolves as Changed.
-	return err == nil && o.resolve(ctx, o.Path).State == storageid.Changed
+	// A dangling link on another file system also resolves as Changed.
+	if _, err := statImage(ctx, o.Path); errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	answer := o.resolve(ctx, o.Path)
+	if answer.State == storageid.Unreachable {
+		return false, answer.Err
+	}
+	return answer.State == storageid.Changed, nil
 }
 
 // isReleased reports whether a device that keeps its name belongs to its owner again. It gives no sign of its deletion or
