@@ -231,7 +231,9 @@ func (c ownImageCase) run(t *testing.T) {
 	tell(t, b, "h1", "unprotect", "g1")
 	onH1("virsh -q destroy g1 && virsh -q start g1 && " + runsFrom(snapshot))
 	b.askAgain(t, "/disk?writes_per_s=0", new(server.DiskState))
-	onH1("virsh blockcommit g1 vda --active --shallow --pivot --wait && " + runsFrom(c.path))
+	if b.kind != lab.KVM { // Before 12.1, libvirt's AppArmor profile denies every guest a merge into a file that it started above.
+		onH1("virsh blockcommit g1 vda --active --shallow --pivot --wait && " + runsFrom(c.path))
+	}
 	r.check(t)
 	onH1(c.check)
 }

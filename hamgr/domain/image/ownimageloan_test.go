@@ -386,6 +386,15 @@ func TestStoppedGuestAvoidsALinkThatHasBeenReplaced(t *testing.T) {
 	g.wantBase(g.own.Aside)
 }
 
+func TestLinkThatLeadsNowhereIsNoOtherFile(t *testing.T) {
+	g, dir := offOnItsOverlay(t), t.TempDir()
+	must(t, os.Symlink("loop", dir+"/loop"))
+	for _, link := range []string{dir + "/loop", writeImage(t, dir+"/file") + "/link"} {
+		g.changeOwn(func(o *Own) { o.Path, o.Source = link, link })
+		g.left().tidy(true)
+	}
+}
+
 func TestLinkThatCannotBeExaminedIsReported(t *testing.T) {
 	withInterceptor(t, func(calls *interceptor) {
 		g, link := offOnItsOverlay(t), writeImage(t, t.TempDir()+"/link")

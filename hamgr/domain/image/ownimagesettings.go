@@ -190,13 +190,15 @@ func (o Own) attach(ctx context.Context, disk *etree.Element, name, format strin
 	guestxml.Put(driver, "metadata_cache", owners.SelectElement("metadata_cache"))
 }
 
-// templates returns the <backingStore> element for an image that is no longer set aside, if the owner's definition had one.
+// templates returns the <backingStore> element for an image that the guest returns to, if the owner's definition had one.
 // After an external snapshot, AppArmor allows only the listed files. They come from the image, because the record may be older.
 func (o Own) templates(ctx context.Context, format string) *etree.Element {
 	if o.setting("backingStore").NotNil().SelectElement("source") == nil {
 		return nil
 	}
-	chain, err := WithTemplates(ctx, Image{Path: cmp.Or(o.Aside, o.Path), Format: format})
+	chain, err := patiently(ctx, func() ([]Image, error) { // The storage is busy after a merge.
+		return WithTemplates(ctx, Image{Path: cmp.Or(o.Aside, o.Path), Format: format})
+	})
 	if err != nil { // libvirt looks for them itself.
 		return nil
 	}

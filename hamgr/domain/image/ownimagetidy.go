@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/internal/volume"
@@ -96,9 +98,10 @@ func (o Own) linkLeadsElsewhere(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	// A dangling link on another file system also resolves as Changed.
-	if _, err := statImage(ctx, o.Path); errors.Is(err, os.ErrNotExist) {
+	switch _, err := statImage(ctx, o.Path); {
+	case errors.Is(err, os.ErrNotExist), errors.Is(err, unix.ENOTDIR), errors.Is(err, unix.ELOOP):
 		return false, nil
-	} else if err != nil {
+	case err != nil:
 		return false, err
 	}
 	answer := o.resolve(ctx, o.Path)
