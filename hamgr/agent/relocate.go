@@ -182,8 +182,14 @@ func (a *Agent) relocateDisk(
 	return nil
 }
 
-// removeRelocated deletes the images that the move of a disk has made obsolete.
+// removeRelocated deletes the images that the move of a disk has made obsolete, and retires those on other hosts.
 func (a *Agent) removeRelocated(ctx context.Context, guest string, d apiv1.MovedDisk) {
 	image.RemoveRelocated(ctx, a.node.Libvirt, d)
 	a.retireOwn(ctx, guest, d)
+
+	p := a.node.Cluster.State().Protections[guest]
+	from := map[string]string{d.Target: cmp.Or(p.Origins[d.Target].Path, d.From)}
+	if err := a.node.ReportMoved(ctx, guest, p.UUID, from); err != nil {
+		a.node.Log.Warn("the guest's images on other hosts may not be retired", "domain", guest, "err", err)
+	}
 }

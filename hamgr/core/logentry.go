@@ -120,4 +120,6 @@ type Command struct {
 	Complete bool `json:"complete,omitempty"`
 
 	ImageHost *ImageHost `json:"image_host,omitempty"` // ImagesRecorded
+	// Origins, for ImagesRecorded, is that host's report for Protection.OriginsAfter.
+	Origins map[string]Origin `json:"origins,omitempty"`
 }

@@ -6,8 +6,8 @@ import (
 )
 
 // WithoutRemovedHosts returns the state as users should see it, in which no guest prefers a host that has been removed,
-// or has a stale replica, a duplicate or a refusal there. The stored state keeps all that, because a host that is
-// reinstalled joins again under its name.
+// or has an image, a stale replica, a duplicate or a refusal there. The stored state keeps all that, because a host
+// that is reinstalled joins again under its name.
 func (s State) WithoutRemovedHosts() State {
 	removed := func(host string) bool { return host != "" && s.Nodes[host].Name == "" }
 	s = s.WithoutRemovedReplicas()
@@ -34,6 +34,9 @@ func (s State) WithoutRemovedHosts() State {
 			if removed(host) && host != p.Primary { // The primary's refusal says why the guest is off.
 				p.Refused, changed = withoutKey(p.Refused, host), true
 			}
+		}
+		if origins, retired := retireOrigins(p.Origins, func(o Origin) bool { return removed(o.Host) }); retired {
+			p.Origins, changed = origins, true
 		}
 		if !changed {
 			continue

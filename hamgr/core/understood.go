@@ -72,6 +72,7 @@ func (s State) mayRegister(n *Node) error {
 func (s State) Needs() int {
 	level := MinLevel
 	for _, p := range s.Protections {
+		p.Origins = nil // Hosts report them.
 		level = max(level, levelOf(reflect.ValueOf(p.withoutProgress())))
 	}
 	for _, g := range s.ScaleGroups {

@@ -229,6 +229,7 @@ func (w *walk) addPayload(c *Command, p Protection) {
 		c.Verification = &Verification{Time: c.Time, Backup: p.Backup}
 	case ImagesRecorded:
 		c.ImageHost = &ImageHost{Name: w.host(), Shared: oneOf(w, nil, []SharedImage{{Target: "vda", Path: "/share/a", Inode: 2}})}
+		c.Origins = map[string]Origin{"vda": {Host: c.ImageHost.Name, Path: oneOf(w, "", "/a"), MovedFrom: oneOf(w, "", "/b")}}
 	case BackupClaimed:
 		c.BackupClaim = &BackupClaim{Serial: p.Backups.Claim.Serial + 1, Done: w.oneIn(2)}
 	case AutostartRestored, RunsAgain, EndedAgain:

@@ -30,6 +30,76 @@ func (n *Node) RecordOwn(ctx context.Context, guest virt.Info, disks []image.Dis
 	_ = n.ReportOwn(ctx, guest.Name, guest.UUID) // The agent's regular check tries again.
 }
 
+// ReportOwn tells the cluster which own images of a guest this host has, and which of them are on a share.
+func (n *Node) ReportOwn(ctx context.Context, name, uuid string) error {
+	err := n.ReportMoved(ctx, name, uuid, nil)
+	if core.Refused(err) { // The generation has changed, so the next call tries again.
+		return nil
+	}
+	return err
+}
+
+// ReportMoved is ReportOwn after a move of disks, which retires the guest's images on other hosts. from has the previous
+// image of each moved disk, by target.
+func (n *Node) ReportMoved(ctx context.Context, name, uuid string, from map[string]string) error {
+	s := n.Cluster.State()
+	p := s.Protections[name]
+	if uuid == "" || p.UUID != uuid || s.Level() < core.OwnImagesLevel {
+		return nil
+	}
+	record, err := image.LoadOwn(n.Libvirt, uuid)
+	if err != nil {
+		return err
+	}
+	here, report := core.ImageHost{Name: n.Name}, map[string]core.Origin{}
+	for _, o := range record.Images {
+		if shared, ok := o.SharedImage(); ok {
+			here.Shared = append(here.Shared, shared)
+		}
+		if !o.Retired && !o.Replaced(p.Origins) {
+			report[o.Target] = core.Origin{Host: n.Name}
+		}
+	}
+	var unknown error
+	if len(record.Images)+len(from) > 0 && p.Primary == n.Name && hasSettled(p, n.Name) {
+		unknown = n.addImagesInUse(ctx, p, record, from, report)
+	}
+
+	known, found := p.ImageHost(n.Name)
+	if slices.Equal(known.Shared, here.Shared) && (found || len(record.Images) == 0) && maps.Equal(p.Origins, p.OriginsAfter(n.Name, report)) {
+		return unknown
+	}
+	c := core.Command{Kind: core.ImagesRecorded, Domain: name, Generation: p.Generation, ImageHost: &here, Origins: report}
+	return cmp.Or(n.Propose(ctx, c), unknown)
+}
+
+// addImagesInUse completes the primary's report for core.Protection.OriginsAfter. A definition alone may be outdated, so
+// an image counts only if a session has recorded it, or the disk has just been moved to it.
+func (n *Node) addImagesInUse(
+	ctx context.Context, p core.Protection, record image.OwnRecord, from map[string]string, report map[string]core.Origin,
+) error {
+	info, err := n.Libvirt.Inspect(ctx, p.Domain)
+	if errors.Is(err, virt.ErrNoDomain) {
+		return nil
+	}
+	if err != nil || info.UUID != p.UUID {
+		return err
+	}
+	defined := image.Origins(n.Libvirt, info)
+	for _, disk := range guestxml.WritableDisks(info.Domain) {
+		target := disk.Target.Dev
+		now := defined[target]
+		recorded := slices.ContainsFunc(record.Images, func(o image.Own) bool { return o.Is(now.Path) && !o.IsAside })
+		if recorded || from[target] != "" {
+			now.Host, now.MovedFrom = n.Name, from[target]
+		} else {
+			now = report[target]
+		}
+		report[target] = now
+	}
+	return nil
+}
+
 // CatchUpOwn brings the record of a guest's own images in line with what has happened while this host was down.
 func (n *Node) CatchUpOwn(ctx context.Context, name, uuid string) error {
 	err := n.followRenames(ctx, name, uuid)

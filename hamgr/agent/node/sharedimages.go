@@ -66,33 +66,6 @@ func (n *Node) usedElsewhere(ctx context.Context, name, uuid string, o image.Own
 	return false, ctx.Err()
 }
 
-// ReportOwn tells the cluster that this host has own images of a guest, and which of them are on a share.
-func (n *Node) ReportOwn(ctx context.Context, name, uuid string) error {
-	s := n.Cluster.State()
-	p := s.Protections[name]
-	if p.UUID != uuid || s.Level() < core.OwnImagesLevel {
-		return nil
-	}
-	record, err := image.LoadOwn(n.Libvirt, uuid)
-	if err != nil {
-		return err
-	}
-	here := core.ImageHost{Name: n.Name}
-	for _, o := range record.Images {
-		if shared, ok := o.SharedImage(); ok {
-			here.Shared = append(here.Shared, shared)
-		}
-	}
-	if known, found := p.ImageHost(n.Name); slices.Equal(known.Shared, here.Shared) && (found || len(record.Images) == 0) {
-		return nil
-	}
-	err = n.Propose(ctx, core.Command{Kind: core.ImagesRecorded, Domain: name, Generation: p.Generation, ImageHost: &here})
-	if core.Refused(err) { // The generation has changed, so the next call tries again.
-		return nil
-	}
-	return err
-}
-
 // SetAsideForOthers renames the shared images that a guest of this host has left on hosts that are down or removed.
 func (n *Node) SetAsideForOthers(ctx context.Context, p core.Protection) (err error) {
 	here, _ := p.ImageHost(n.Name)
