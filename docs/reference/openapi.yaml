@@ -7072,6 +7072,12 @@ components:
             - type: "null"
         orderly:
           type: boolean
+        origins:
+          additionalProperties:
+            $ref: '#/components/schemas/core.Origin'
+          type:
+            - object
+            - "null"
         overdue_after_ns:
           description: Nanoseconds.
           format: int64
@@ -7493,10 +7499,18 @@ components:
       type: object
     core.Origin:
       properties:
+        added:
+          type: boolean
         format:
+          type: string
+        host:
+          type: string
+        moved_from:
           type: string
         path:
           type: string
+        retired:
+          type: boolean
       type: object
     core.Part:
       properties:
