@@ -11,7 +11,6 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // planning predicts a drain, a move or a balance on the leader. It asks the hosts the questions that the leader will
@@ -202,14 +201,7 @@ func (w *planning) planner() *core.Planner {
 	for _, n := range w.status.Nodes {
 		installed[n.Name] = cmp.Or(n.Room, &apiv1.Room{}).QEMUVersion
 	}
-	v := w.view
-	v.Unfit = func(p core.Protection, node string) (string, bool) {
-		moved := p.Primary != w.st.Protections[p.Domain].Primary
-		if moved && p.Mode != core.ModeRestart && qemuversion.Newer(installed[p.Primary], installed[node]) {
-			return "its QEMU is older than that of " + p.Primary, true
-		}
-		return w.view.Unfit(p, node)
-	}
+	v := w.view.WithInstalledQEMU(w.st, func(host string) string { return installed[host] })
 	planner := core.NewPlanner(w.st, v)
 	planner.Allowed = w.Allowed
 	planner.CopiedInFull = map[string]bool{}

@@ -37,6 +37,9 @@ func NewAgenda(s State) *Agenda {
 			a.quiet[host] = append(a.quiet[host], name)
 		}
 	}
+	for _, p := range failbackQueues(s) {
+		a.active = append(a.active, p.Domain)
+	}
 	for _, g := range s.ScaleGroups {
 		for _, m := range g.Members {
 			a.active = append(a.active, m.Domain)

@@ -19,7 +19,7 @@
 //	upgrades          level.go, understood.go
 //	failovers         view.go, recovery.go, provisional.go, return.go, unflushed.go, unbuffered.go, trigger.go
 //	placement         placement.go, ranking.go, capacity*.go, affinity*.go, refusals.go, room.go, risks.go
-//	planned work      move.go, drain*.go, balance.go, plan*.go, turns.go, seed*.go, consent.go, hold*.go
+//	planned work      move.go, drain*.go, balance.go, plan*.go, turns.go, seed*.go, consent.go, hold*.go, failback*.go
 //	stops and starts  off*.go, power.go, start*.go, transfer*.go
 //	copies of disks   diskcopies.go, resyncsource.go, stale*.go, timeline*.go, inherited.go, ownimages.go
 //	partial failures  part*.go, fitness*.go, probation.go, rescue.go

@@ -63,6 +63,9 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 	if faults := describeFaults(p.ForAdvice(primaryDown).Faults(v.Now)); !strings.Contains(e.Next, faults) {
 		e.Next += but(faults)
 	}
+	if note := p.FailbackNote(s.Nodes[p.Failback.Host].FailbackAt); note != "" {
+		e.Next += "; it " + note
+	}
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}
@@ -123,8 +126,8 @@ func nextStep(s State, v View, p Protection) (string, Wait) {
 	return d.waitsFor.why(), w
 }
 
-// onlyReports is true for the decisions that raise or clear an alarm, and change nothing.
-func (k Kind) onlyReports() bool { return k == Together || k == Apart }
+// onlyReports is true for the decisions that record an event, and do nothing to the guest.
+func (k Kind) onlyReports() bool { return k == Together || k == Apart || k == FailbackSkipped }
 
 // moment is a time in words for people. Whoever shows them puts it into the zone of the reader, which this host
 // does not know.
@@ -173,6 +176,10 @@ func doing(c Command, p Protection) string {
 		return fmt.Sprintf("move it from %s to %s: %s", p.Primary, p.Backup, c.Cause)
 	case MoveFailed:
 		return "end its move to " + p.Backup + ": " + c.Cause
+	case MoveCancelled:
+		return "cancel its move to " + p.Destination + ": " + c.Cause
+	case MoveOff:
+		return "move it to " + c.Backup + " while it is off: " + c.Cause
 	case MoveTo:
 		return "move its replica to " + c.Backup + ": " + c.Cause
 	case Seed:

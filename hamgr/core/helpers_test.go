@@ -104,6 +104,8 @@ func (c *runningCluster) reply(p Protection) Command {
 		return Command{Kind: Synced}
 	case p.Seed.Host != "" && !p.Seed.Ready:
 		return Command{Kind: Seeded, Backup: p.Seed.Host}
+	case p.Transfer.Active() && p.Failback.Started:
+		return Command{Kind: MovedOff}
 	}
 	return Command{}
 }

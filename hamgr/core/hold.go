@@ -117,5 +117,6 @@ func (d *decider) handOver(p Protection) decision {
 	if needs := d.moveNeeds(p); needs != (Harm{}) {
 		return d.awaitConsent(p, needs)
 	}
-	return propose(p, Command{Kind: Move, Cause: "move requested to " + p.Destination, Consent: p.Move.consent()})
+	cause := "move requested to " + p.Destination
+	return propose(p, Command{Kind: Move, Cause: cause, Consent: p.Move.consent(), Failback: p.Failback.Started})
 }

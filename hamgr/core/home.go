@@ -2,8 +2,8 @@ package core
 
 import "cmp"
 
-// A guest's "home" is its preferred host. A guest never moves back there automatically, because every move is a risk
-// whose timing an operator should choose.
+// A guest's "home" is its preferred host. A guest moves back there automatically only after a clean shutdown of that
+// host (failback.go). Otherwise an operator chooses the time, because every move is a risk.
 
 // HomeHost returns the guest's preferred host, or "" if it has none.
 func (p Protection) HomeHost() string { return cmp.Or(p.Prefer, p.KeptHome, p.Home) }

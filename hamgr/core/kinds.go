@@ -62,6 +62,11 @@ const (
 
 	MoveCancelled Kind = "move-cancelled" // an operator withdraws a move; see State.Proposal
 
+	// Guests return to a host after its clean shutdown; see failback.go.
+	FailbackScheduled Kind = "failback-scheduled" // the host is healthy; sets Node.FailbackAt
+	FailbackPostponed Kind = "failback-postponed" // it no longer is; clears Node.FailbackAt
+	FailbackSkipped   Kind = "failback-skipped"   // the guest does not return
+
 	// The backup host copies the guest's disks to Command.Backup, while the guest stays protected; see seed.go.
 	Seed          Kind = "seed"
 	SeedCancelled Kind = "seed-cancelled"

@@ -128,6 +128,9 @@ func (r *randomSite) varyGuest(p Protection) Protection {
 		func() { p.Refused, p.RefusedAt = map[string]string{other: "no"}, siteTime },
 		func() { p.Disks, p.Pools = false, nil },
 		func() { p.Booted = true },
+		func() {
+			p.Home, p.Failback = other, Failback{Host: other, WhyNot: anyOf(r, "", "", "", "it was drained")}
+		},
 		func() { p.Phase = Syncing },
 		without(Solo), without(Recovering), without(Lost), without(Off),
 		func() { without(Off)(); p.Spare = Spare{Node: other, Complete: true} },
@@ -145,6 +148,7 @@ func (r *randomSite) varyHosts() {
 	for _, name := range r.hosts {
 		n := r.Nodes[name]
 		n.Drained, n.Leaving, n.Restarting = r.rarely(), r.rarely(), r.rarely()
+		n.FailbackAt = anyOf(r, time.Time{}, siteTime, siteTime)
 		if r.Nodes[name] = n; r.rarely() {
 			part := Part{Kind: StoragePart, Name: "sda", Pools: []string{""}, Guests: r.guests[:2]}
 			part.Health = anyOf(r, HealthFailed, HealthFailed, HealthStalled, HealthOK)
@@ -179,7 +183,7 @@ func (r *randomSite) varyView() {
 			answers[guestOn{guest, host}] = r.random.IntN(5)
 		}
 	}
-	r.View = withDead(r.View, dead...)
+	r.View, r.ReturnAfter = withDead(r.View, dead...), time.Minute
 	r.Alive = append(r.Alive, r.Alive[:min(1, len(r.Alive))]...) // A repeated name must not matter.
 	r.Pools = func(host string) []Pool { return pools[host] }
 	r.HugePagesFree = func(host string) (HugePages, bool) { return pages[host], true }

@@ -19,6 +19,9 @@ func (s State) WithoutRemovedHosts() State {
 				*host, changed = "", true
 			}
 		}
+		if removed(p.Failback.Host) {
+			p.Failback, changed = Failback{}, true
+		}
 		if slices.ContainsFunc(p.Copies, removed) {
 			p.Copies, changed = slices.DeleteFunc(slices.Clone(p.Copies), removed), true
 		}

@@ -72,5 +72,7 @@ func (d *decider) moveToSeed(p Protection) decision {
 		return wait("it stays protected, because %s %s; hamgr keeps trying", host, result.Describe())
 	}
 	cause := "its disks are seeded on " + host
-	return propose(p, Command{Kind: MoveTo, Backup: host, Cause: cause, Consent: p.Move.consent()})
+	return propose(p, Command{
+		Kind: MoveTo, Backup: host, Cause: cause, Consent: p.Move.consent(), Failback: p.Failback.Started,
+	})
 }

@@ -3,6 +3,8 @@ package core
 import (
 	"slices"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/qemuversion"
 )
 
 // View is the leader's observation of the nodes at one moment. A nil function reports nothing, unless its comment says
@@ -62,6 +64,10 @@ type View struct {
 	Veto func(p Protection, kind Kind) Wait
 	// StayOnFailedParts means that the setting leave_failed_parts is off.
 	StayOnFailedParts bool
+	// ReturnAfter is the setting return_after: how long a host must be healthy before a failback. Zero turns them off.
+	ReturnAfter time.Duration
+	// Survey returns a host's recent answer. If there is none, it has the host asked, and returns false.
+	Survey func(node string) (Survey, bool)
 
 	unasked  bool // Unfit only assumes that every host can take every guest
 	forecast bool // only the final outcome matters, so guests wait for no dependency or reboot delay
@@ -133,6 +139,20 @@ func (v View) without(node string) View {
 	out.LeaseExpired = func(n string) bool { return n == node || v.leaseExpired(n) }
 	out.Alive = slices.DeleteFunc(slices.Clone(v.Alive), func(n string) bool { return n == node })
 	return out
+}
+
+// WithInstalledQEMU returns a view for a plan that starts from s. It adds to the hosts' answers that a guest which has
+// moved runs on the QEMU of its new host.
+func (v View) WithInstalledQEMU(s State, installed func(host string) string) View {
+	asked := v
+	v.Unfit = func(p Protection, node string) (string, bool) {
+		moved := p.Primary != s.Protections[p.Domain].Primary
+		if moved && p.Mode != ModeRestart && qemuversion.Newer(installed(p.Primary), installed(node)) {
+			return "its QEMU is older than that of " + p.Primary, true
+		}
+		return asked.unfit(p, node)
+	}
+	return v
 }
 
 // assumingFit returns a view in which a host that was not asked can take every guest.

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
@@ -208,6 +209,9 @@ func (w *walk) addPayload(c *Command, p Protection) {
 		c.Closes = oneOf(w, 1, p.Bypass.Closing)
 	case SetMode:
 		c.Mode = oneOf(w, c.Mode, p.WantedMode, p.WantedMode)
+	case Move:
+		c.Home = cmp.Or(p.Home, p.Primary)
+		c.Displaced, c.Failback = !w.mixed && w.Index%2 == 0, p.Failback.pending() && w.Index%2 == 1
 	case FailOver:
 		c.KeepsDisks = c.Planned && w.oneIn(2)
 	case GiveBack:
