@@ -119,6 +119,10 @@ type Config struct {
 	// on every node.
 	LeaveFailedParts bool `yaml:"leave_failed_parts"`
 
+	// How long a host must have been healthy after a clean shutdown or reboot before its guests return to it
+	// automatically. 0s turns these returns off. Use the same value on every node.
+	ReturnAfter time.Duration `yaml:"return_after"`
+
 	// How long a manager waits for the leader before it starts an election. A higher value tolerates slower disks.
 	// Managers do not wait when heartbeats show that the leader's host is down. Use the same value on every node.
 	ElectionTimeout time.Duration `yaml:"election_timeout"`
@@ -179,6 +183,7 @@ func Default() Config {
 		LogLevel:         "info",
 		EncryptInput:     true,
 		LeaveFailedParts: true,
+		ReturnAfter:      10 * time.Minute,
 		VerifyInterval:   30 * 24 * time.Hour,
 		VerifyMiB:        50,
 		DeltaCacheMiB:    256,

@@ -273,3 +273,19 @@ func TestUnseen(t *testing.T) {
 		t.Errorf("tabs where YAML allows them: %+v, %v", c.Heartbeat, err)
 	}
 }
+
+func TestReturnAfter(t *testing.T) {
+	if got := Default().ReturnAfter.Minutes(); got != 10 {
+		t.Errorf("got a default of %v minutes, want 10", got)
+	}
+	for value, valid := range map[string]bool{"0s": true, "0": true, "1s": true, "10ms": false, "-1m": false} {
+		c := good()
+		err := overlay(&c, "hamgr.yaml", []byte("return_after: "+value))
+		if err == nil {
+			err = c.Validate()
+		}
+		if (err == nil) != valid {
+			t.Errorf("%s: got %v, want valid to be %v", value, err, valid)
+		}
+	}
+}

@@ -18,7 +18,7 @@ import (
 // or be updated by the function that is passed to Live.Reload.
 var reloadable = []string{
 	"alarms", "inspector_url", "host_events", "epoch", "sync_mib_per_s", "verify_interval", "verify_mib_per_s",
-	"log_level", "accept",
+	"log_level", "accept", "return_after",
 }
 
 // Reloadable reports whether a reload applies a top-level key. All other keys need a restart.

@@ -158,6 +158,9 @@ func checkNumbers(c Config) (m mistakes) {
 	if c.VerifyInterval != 0 {
 		least("verify_interval", c.VerifyInterval, time.Second)
 	}
+	if c.ReturnAfter != 0 {
+		least("return_after", c.ReturnAfter, time.Second)
+	}
 	least("epoch", c.Epoch, time.Millisecond)
 	least("quiet_epoch", c.QuietEpoch, time.Millisecond)
 	most("quiet_epoch", c.QuietEpoch, longestEpoch)

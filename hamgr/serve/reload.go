@@ -1,6 +1,8 @@
 package serve
 
 import (
+	"time"
+
 	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -15,6 +17,14 @@ func (n *Node) settings() api.Settings {
 		return nil
 	}
 	return liveSettings{n}
+}
+
+// returnAfter returns the value of that setting which is in effect.
+func (n *Node) returnAfter() time.Duration {
+	if n.Config.Live == nil {
+		return n.Config.ReturnAfter
+	}
+	return n.Config.Live.Current().ReturnAfter
 }
 
 // liveSettings implements api.Settings.

@@ -70,3 +70,22 @@ func TestReloadReturnsItsWarnings(t *testing.T) {
 		t.Errorf("got %+v and %v, want a warning about the setting", got, err)
 	}
 }
+
+func TestReturnAfterFollowsReloads(t *testing.T) {
+	file, dir := config.Default(), t.TempDir()
+	n := Node{Config: file}
+	if got := n.returnAfter(); got != 10*time.Minute {
+		t.Errorf("got the default %v, want ten minutes", got)
+	}
+	check.Must(t, os.WriteFile(dir+"/hamgr.yaml", nil, 0o600))
+	load := func(string) (config.Config, error) { return file, nil }
+	check.Must(t, config.Run(t.Context(), dir+"/hamgr.yaml", dir, load, func(c config.Config) error {
+		n.Config = c
+		return nil
+	}))
+	file.ReturnAfter = 0
+	_, err := n.Config.Live.Reload(func(config.Config) {})
+	if got := n.returnAfter(); err != nil || got != 0 {
+		t.Errorf("got %v (%v) after the reload, want 0", got, err)
+	}
+}

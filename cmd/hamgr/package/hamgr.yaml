@@ -77,6 +77,10 @@
 # Move guests and replicas away from a failed disk or guest network. Use the same value on all nodes.
 #leave_failed_parts: true
 
+# After a clean shutdown or reboot, a host's guests return to it when it has been healthy for this long. 0s turns that
+# off. Use the same value on all nodes.
+#return_after: 10m0s
+
 # Failure detection.
 #   "interval" is the time between heartbeats.
 #   "timeout" is how long a host may be unreachable. hamgr adapts it to each host, up to four times this value.

@@ -39,6 +39,7 @@ hamgr_kinds:
   node: text
   port: number
   quiet_epoch: time
+  return_after: time
   run_dir: text
   second_addr: text
   second_path_fallback: switch

@@ -65,7 +65,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 		{"pinned backup", p.Pinned},
 		{"probe", describeProbe(p)},
 		{"anti-affinity", describeAntiAffinity(p)},
-		{"preferred host", describePreferredHost(p)},
+		{"preferred host", describePreferredHost(s, p)},
 		{"starts after", strings.Join(p.After, ", ")},
 		{"last rehearsal", describeRehearsal(p)},
 		{"verified", describeVerification(p)},
@@ -125,7 +125,10 @@ func functionRows(stats apiv1.Stats) [][]string {
 	return rows
 }
 
-func describePreferredHost(p apiv1.ProtectionStatus) string {
+func describePreferredHost(s apiv1.Status, p apiv1.ProtectionStatus) string {
+	if note := failbackNote(s, p); note != "" {
+		return p.HomeHost() + " (it " + note + ")"
+	}
 	if home := p.HomeHost(); home != "" && home != p.Primary {
 		return home + " (run hamgr balance to move it back)"
 	}

@@ -30,3 +30,17 @@ func TestDetailsNameTheCauseOfTheSync(t *testing.T) {
 		t.Errorf("got the details\n%s\nwant %q", &out, want)
 	}
 }
+
+func TestStatusShowsAFailback(t *testing.T) {
+	var p apiv1.ProtectionStatus
+	p.Domain, p.Primary, p.Home, p.Failback.Host = "web1", "h2", "h1", "h1"
+	s := apiv1.Status{Nodes: make([]apiv1.NodeStatus, 2)}
+	s.Nodes[0].Name, s.Nodes[0].FailbackAt = "h1", time.Unix(600, 0)
+	const want = "will return to h1 after 1970-01-01T00:10:00Z"
+	if got := guestNotes(s, p); len(got) != 1 || !strings.HasPrefix(got[0], "web1 "+want) {
+		t.Errorf("got the notes %q, want one with %q", got, want)
+	}
+	if got := describePreferredHost(s, p); !strings.HasPrefix(got, "h1 (it "+want) {
+		t.Errorf("got the preferred host %q, want %q", got, want)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -123,11 +124,23 @@ func guestNotes(s apiv1.Status, p apiv1.ProtectionStatus) (notes []string) {
 	if p.OutdatedQEMU != "" {
 		notes = append(notes, p.Domain+" "+p.OutdatedQEMU)
 	}
+	if note := failbackNote(s, p); note != "" {
+		notes = append(notes, p.Domain+" "+note)
+	}
 	if p.Phase == core.Off && p.Waiting == "" {
 		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
 			p.Domain, p.Primary, s.OffAdvice(p.Protection)))
 	}
 	return notes
+}
+
+// failbackNote says when a guest returns to its preferred host after a shutdown, or why it does not.
+func failbackNote(s apiv1.Status, p apiv1.ProtectionStatus) string {
+	var due time.Time
+	if i := slices.IndexFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == p.Failback.Host }); i >= 0 {
+		due = s.Nodes[i].FailbackAt
+	}
+	return p.FailbackNote(due)
 }
 
 // clusterNotes returns the remarks about the cluster that are not problems.
