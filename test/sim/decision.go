@@ -17,6 +17,7 @@ func (w *World) checkDecision(before, now *state) {
 	w.countHandover(before, now)
 	if now.order.Kind != "" {
 		w.checkState(now)
+		w.checkFailbacks(before, now)
 	}
 	for i, g := range w.vms {
 		was, is := before.p[i], now.p[i]

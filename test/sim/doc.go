@@ -48,6 +48,9 @@
 // Separate schedules give a guest in restart mode a distant backup host, so that its output is released late (distant.go).
 // None of it may leave once the guest has been heard from another host.
 //
+// Other separate schedules reboot the hosts in turn (failback.go). Their guests must return, one at a time and with one
+// attempt each, but never early, by a reboot, or after a failure, a drain or an operator's move.
+//
 // Start with world.go, which plays a schedule. The next sections list the files of the model.
 //
 //	schedules  schedule.go, fault.go, draw.go, specialschedules.go

@@ -106,6 +106,9 @@ func (w *World) firstLog() []entry {
 		if w.schedule.Full > 0 {
 			p.Memory = 1 << 30
 		}
+		if w.schedule.ReturnAfter > 0 {
+			p.Home = p.Primary
+		}
 		if g.Pinned >= 0 {
 			p.Pinned = names[g.Pinned]
 		}

@@ -148,9 +148,9 @@ func (m *manager) Decide() {
 	m.rounds, m.open, m.until = m.rounds+1, 0, now.Add(tryTimeout)
 	v := m.View(sight{m.p}, now)
 	v.Now, v.Released = m.p.wallClock(), m.p.w.announcesRelease
-	commands, _ := m.Agenda(m.p.w.asLeaderSees(m.State(), v.Now)).Decide(v)
+	commands, _ := m.Agenda(m.p.w.asLeaderSees(m.State(), v.Now)).Decide(m.p.w.withFailbacks(v))
 	for _, c := range m.Due(commands, now) {
-		m.decided(c, m.rounds)
+		m.decided(m.p.w.asLeaderProposes(c), m.rounds)
 	}
 }
 

@@ -60,10 +60,15 @@ const (
 
 	ConsentIgnored       Mutant = "consent-ignored"        // the leader drains as if no request had a consent
 	FailedMovesForgotten Mutant = "failed-moves-forgotten" // a guest whose move has failed keeps its place in the queue
+
+	ReturnsEarly         Mutant = "returns-early"          // guests return after half of return_after
+	ReturnMayReboot      Mutant = "return-may-reboot"      // a return is not limited by a consent
+	ReturnIgnoresQEMU    Mutant = "return-ignores-qemu"    // its plan assumes that all hosts have the same QEMU
+	ReturnNeverCancelled Mutant = "return-never-cancelled" // the leader starts a return that was cancelled or has failed
 )
 
 // Mutants lists all mutants except FailedMovesForgotten and NoFlushAhead, which only leave a guest where it is, and
-// those of the late release, which need the schedules of distant.go.
+// those of the late release and of returns, which need the schedules of distant.go and failback.go.
 var Mutants = []Mutant{LeaseUnfenced, FailoverWithoutRaft, SoloWithoutRaft, ReleaseOnError, ReleaseOnSend, AckBeforeApply,
 	ApplyUnstaged, StaleCommits, HungSpared, SleepUnheeded, AnewUnleased, MoveRunning, GrantWithoutMajority, GrantsDuringTakeover, TakeoverWhenElected, TakeoverWithoutWait, FormerManagers, GrantsOfFormerManagers, VotesForKnownVoters,
 	OneWayHeartbeats, CommitWithoutLimit, RestoreSyncsDisk, GuestKilledFirst, PartsUnreported, IdlePartsUnreported,
@@ -83,8 +88,26 @@ func (w *World) asLeaderSees(agreed *core.State, now time.Time) *core.State {
 				s.Protections[name] = p
 			}
 		}
+	case ReturnNeverCancelled:
+		s.Protections = maps.Clone(s.Protections)
+		for name, p := range s.Protections {
+			p.Failback.WhyNot, p.Failback.Reported = "", false
+			s.Protections[name] = p
+		}
 	default:
 		return agreed
 	}
 	return &s
+}
+
+// asLeaderProposes returns a decision, or what a mutant makes of it.
+func (w *World) asLeaderProposes(c core.Command) core.Command {
+	switch {
+	case !c.Failback:
+	case w.mutant == ReturnMayReboot:
+		c.Consent = nil
+	case w.mutant == ReturnNeverCancelled: // Apply would refuse it otherwise.
+		c.Failback = w.ledger.newest().s.Protections[c.Domain].Failback.WhyNot == ""
+	}
+	return c
 }

@@ -47,6 +47,10 @@ type Schedule struct {
 	Distant bool `json:"distant,omitempty"`
 	// Disks gives the guests disks in every mode.
 	Disks bool `json:"disks,omitempty"`
+	// ReturnAfter is that setting. If it is set, each guest prefers its first host; see failback.go.
+	ReturnAfter time.Duration `json:"return_after_ns,omitempty"`
+	// Upgrades gives each host a newer QEMU with its first shutdown. Only the returns depend on that.
+	Upgrades bool `json:"upgrades,omitempty"`
 	// Rack cuts the power of all hosts during a failover. Guests then boot from their disks in every mode.
 	Rack Rack `json:"rack,omitzero"`
 	// Hang lets a step of the first guest hang. Like Rack, it gives all guests disks to boot from.

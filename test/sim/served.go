@@ -116,6 +116,8 @@ func (g *vm) unserved() string {
 		return fmt.Sprintf("it is %s (generation %d, %s -> %s)", p.Phase, p.Generation, p.Primary, orNobody(p.Backup))
 	case p.Seed.Host != "" || g.w.drains(*p):
 		return fmt.Sprintf("its drain or move has not ended (%s -> %s, seed %+v)", p.Primary, p.Backup, p.Seed)
+	case g.awaitsReturn():
+		return "it has not returned to " + g.home()
 	case g.running != 1:
 		return fmt.Sprintf("%d copies run", g.running)
 	case p.WantedMode != "":

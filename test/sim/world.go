@@ -37,6 +37,7 @@ type World struct {
 	healed    time.Duration
 	disturbed time.Duration // when a fault last began or ended, other than a slow step
 	progress  progress
+	failbacks failbacks
 	away      int                     // Schedule.Away, while it lasts
 	outage    hostSet                 // the hosts that are off for Schedule.Outage
 	look      time.Duration           // when to look again whether all is well

@@ -120,6 +120,7 @@ func (s *writes) isReadyToLeave(moving bool) bool {
 		w.stats.Held++
 	case !w.schedule.VMs[s.j.vm].Stuck:
 		w.checkHarm(s.j.vm, core.Harm{Reboot: true})
+		w.checkNoRebootForReturn(s.j.vm)
 		return true
 	case w.now-s.attempt.began < stuckFor:
 		return false
