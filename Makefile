@@ -111,6 +111,7 @@ test-reboot: lab-deps ## test a rolling reboot of three hosts with six guests; r
 	@$(MAKE) package-host VERSION=0.1.2
 	@$(GO) build -o $(OUT)/bin/install ./test/install
 	@$(OUT)/bin/install -reboot -out $(OUT)/reboot -new $(OUT)/hamgr_0.1.2_amd64.deb
+	@$(OUT)/bin/install -failback -out $(OUT)/reboot/failback
 
 test-walkthrough: lab-deps ## run the commands of docs/walkthrough.md on empty hosts; results go to out/walkthrough
 	@$(MAKE) package-host VERSION=0.1.2

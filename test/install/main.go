@@ -50,6 +50,7 @@ func main() {
 	quick := flag.Bool("by-hand", false, "only what README.md says, without Ansible")
 	witness := flag.String("witness", "", "package of a witness: only install that, and two hosts")
 	reboot := flag.Bool("reboot", false, "only a rolling reboot of three hosts with six guests")
+	failback := flag.Bool("failback", false, "only systemctl reboot on three hosts, whose guests must return")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	install := func() error { return withHosts(ctx, *out, *old, *next, *quick) }
@@ -58,6 +59,9 @@ func main() {
 	}
 	if *reboot {
 		install = func() error { return rollingReboot(ctx, *out, *next) }
+	}
+	if *failback {
+		install = func() error { return plainReboots(ctx, *out) }
 	}
 	err := install()
 	stop()

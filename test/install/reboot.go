@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
@@ -53,6 +52,14 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 	}
 	say("ansible-playbook hamgr.hamgr.reboot")
 	_, err = a.play(ctx, "reboot", holdQEMU...)
+	if err := errors.Join(err, stopClients(clients)); err != nil {
+		return err
+	}
+	return rebooted(ctx, a, homes)
+}
+
+// stopClients returns an error for each client that has lost a request or its connection.
+func stopClients(clients []*testbed.Client) (err error) {
 	for i, c := range clients {
 		r := c.Stop()
 		say(fmt.Sprintf("the client of g%d: %d requests, %d lost", i+1, r.Requests, r.Lost+r.RolledBack))
@@ -60,10 +67,7 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 			err = errors.Join(err, fmt.Errorf("the client of g%d: %+v", i+1, r))
 		}
 	}
-	if err != nil {
-		return err
-	}
-	return rebooted(ctx, a, homes)
+	return err
 }
 
 // sixGuests starts six guests, and protects them through the inventory. It returns their hosts.
@@ -71,10 +75,7 @@ func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err er
 	say("six guests, and hamgr_guests in the inventory")
 	homes = map[string]string{}
 	for i := range 6 {
-		g := image.Guest{
-			Name: fmt.Sprint("g", i+1), MemoryMiB: 128, MAC: fmt.Sprintf("52:54:00:78:00:%02x", i+1),
-			IP: fmt.Sprintf("10.78.0.%d/24", 201+i), Disks: []image.Disk{{}},
-		}
+		g := numberedGuest(i)
 		homes[g.Name] = a.Nodes()[i%3]
 		if err := a.Start(ctx, homes[g.Name], g); err != nil {
 			return nil, err
