@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -62,7 +64,7 @@ func (a *Agent) takenProblem(ctx context.Context, name string, taken []image.Own
 		"remove that image, or see hamgr disks %s", name, taken[0].Path, shell.Arg(name))
 }
 
-// copyProblem says why a protected guest runs from a raw copy although this host has its own image, or returns "". After
+// copyProblem says why a protected guest runs from a raw copy although this host has its own images, or returns "". After
 // an error the answer is unknown. overlaywatch.go reports the guests that only wait for a merge.
 func (a *Agent) copyProblem(ctx context.Context, name, uuid string) (string, error) {
 	s := a.node.Cluster.State()
@@ -84,7 +86,12 @@ func (a *Agent) copyProblem(ctx context.Context, name, uuid string) (string, err
 	for _, disk := range guestxml.WritableDisks(info.Domain) {
 		o, path := images[disk.Target.Dev], image.PathOf(disk)
 		onCopy := a.node.Libvirt.Images.Owns(path) && !storage.IsOwnOverlay(path)
-		if !onCopy || !filepath.IsAbs(o.Path) || o.Replaced(s.OriginsOf(name)) {
+		if onCopy && filepath.Ext(path) == ".raw" && !s.OriginsOf(name)[disk.Target.Dev].IsOn(a.node.Name) {
+			if problem := a.splitProblem(ctx, s.Protections[name], disk.Target.Dev, images); problem != "" {
+				return problem, nil
+			}
+		}
+		if !onCopy || !filepath.IsAbs(o.Path) || a.node.IsFormer(s, name, o) {
 			continue
 		}
 		switch _, err := storageid.Identify(ctx, o.Location()); {
@@ -99,6 +106,19 @@ func (a *Agent) copyProblem(ctx context.Context, name, uuid string) (string, err
 			name, o.Path, why, shell.Arg(name), a.placeOf(ctx, o), o.Target), nil
 	}
 	return "", nil
+}
+
+// splitProblem describes a disk without an image on this host, if the guest's other images are here. It was added on
+// another host, or was left out when they were moved.
+func (a *Agent) splitProblem(ctx context.Context, p core.Protection, target string, images map[string]image.Own) string {
+	for _, other := range slices.Sorted(maps.Keys(images)) {
+		if o := p.Origins[other]; o.Host == a.node.Name && !o.Retired && !o.Added && filepath.IsAbs(images[other].Path) {
+			return fmt.Sprintf("%s runs from a copy of disk %s, although its other images are on this host; to give that "+
+				"disk an image here too, run hamgr disks %s --move %s --disk %[2]s, during which the guest has no replica",
+				p.Domain, target, shell.Arg(p.Domain), a.placeOf(ctx, images[other]))
+		}
+	}
+	return ""
 }
 
 // placeOf returns the argument of hamgr disks --move for the storage of an image.

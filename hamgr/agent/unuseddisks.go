@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 
@@ -72,6 +73,39 @@ func (a *Agent) UnusedDisks(ctx context.Context, guest string) (list []apiv1.Unu
 
 	for i := range list {
 		list[i].Host = a.node.Name
+	}
+	return list, nil
+}
+
+// LeftBehind lists the own images and the snapshots that protected guests have on this host. If guest is not empty, it
+// lists only those of that guest.
+func (a *Agent) LeftBehind(ctx context.Context, guest string) (list []apiv1.LeftBehind, err error) {
+	if err := a.up(ctx); err != nil {
+		return nil, err
+	}
+	snapshots, err := a.node.Libvirt.SnapshotNames(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := a.node.Cluster.State()
+	for name, p := range s.Protections {
+		if guest != "" && name != guest {
+			continue
+		}
+		own, err := image.OwnImages(a.node.Libvirt, p.UUID)
+		if err != nil {
+			return nil, err
+		}
+		images := s.CurrentOrigins(name)
+		maps.DeleteFunc(images, func(target string, origin core.Origin) bool {
+			o := own[target]
+			unreported := origin.Host == "" && o.Is(origin.Path) && (p.CopyShared || !o.Shared)
+			return origin.Host != a.node.Name && !unreported || o.Check(ctx).State == storageid.Gone
+		})
+		l := apiv1.ImagesLeftBehind(a.node.Name, name, images)
+		if l.Snapshots = snapshots[p.UUID]; len(l.Images)+len(l.Snapshots) > 0 {
+			list = append(list, l)
+		}
 	}
 	return list, nil
 }
@@ -152,11 +186,11 @@ func (a *Agent) judgeSetAside(ctx context.Context, g diskstore.Guest, o image.Ow
 			"it is outdated, unless the guest has booted from a stale copy since"
 	case a.node.MayHaveDiverged(s, g.Name, g.UUID, o), !protocol.MayDelete(older, known):
 		return apiv1.DeletableMaybe, mayHaveWrites
-	case o.Replaced(s.OriginsOf(g.Name)):
+	case o.Replaced(s.OriginsOf(g.Name)) && !o.MovedOn(s.OriginsOf(g.Name)):
 		return apiv1.DeletableMaybe, "disk " + o.Target + " has had another image since, which may be another disk"
 	case snapshots:
 		return apiv1.DeletableMaybe, hasSnapshots
-	case protected && !o.Retired && o.Unfit == "":
+	case protected && !o.Retired && o.Unfit == "" && !a.node.IsFormer(s, g.Name, o):
 		return apiv1.DeletableYes, "it is outdated, but the guest can return to it while it exists"
 	}
 	return apiv1.DeletableYes, "it is outdated; the guest's newest disks were last seen on " + known[0].Host

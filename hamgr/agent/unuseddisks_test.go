@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -103,5 +105,100 @@ func TestImageThatARollbackHasReplacedIsListed(t *testing.T) {
 				t.Errorf("got %q and %v, want %q", got, err, c.want)
 			}
 		})
+	}
+}
+
+func (l *leftImage) setOrigins(primary string, origins map[string]core.Origin) {
+	l.protect(func(p *core.Protection) { p.Primary, p.Origins = primary, origins })
+}
+
+func TestImageIsRetiredByAMoveOnAnotherHost(t *testing.T) {
+	l := newLeftImage(t)
+	l.wantAside(true)
+	own, err := image.OwnImages(l.a.node.Libvirt, oldUUID)
+	l.must(err)
+	for origin, want := range map[core.Origin]string{
+		{Path: l.path, Host: "h1"}:                    "yes: it is outdated, but the guest can return",
+		{Path: l.path, Host: "h2"}:                    "yes: it is outdated; ",
+		{Path: l.path, Host: "h1", Retired: true}:     "yes: it is outdated; ",
+		{Path: "/new", Host: "h2", MovedFrom: l.path}: "yes: it is outdated; ",
+		{Path: "/new", Host: "h2", MovedFrom: "/old"}: "maybe: disk vda has had another image",
+		{Path: "/new", Host: "h2"}:                    "maybe: disk vda has had another image",
+	} {
+		l.setOrigins("h2", map[string]core.Origin{"vda": origin})
+		answer, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, own["vda"], l.cluster.state)
+		if got := string(answer) + ": " + why; !strings.HasPrefix(got, want) {
+			t.Errorf("%+v: got %q, want %q", origin, got, want)
+		}
+	}
+}
+
+func TestHostListsWhatStaysBehind(t *testing.T) {
+	l := newLeftImage(t)
+	close(l.a.ready)
+	want := func(guest, want string) {
+		t.Helper()
+		list, err := l.a.LeftBehind(t.Context(), guest)
+		var got []string
+		for _, left := range list {
+			got = append(got, slices.Concat([]string{left.Host, left.Domain}, left.Images, left.Snapshots)...)
+		}
+		if strings.Join(got, " ") != want || err != nil {
+			t.Errorf("got %q and %v, want %q", got, err, want)
+		}
+	}
+	l.setOrigins("h2", map[string]core.Origin{"vda": {Path: l.path, Host: "h2"}, "vdb": {Path: "/b"}})
+	want("", "")
+	l.setOrigins("h2", map[string]core.Origin{"vda": {Path: l.path}, "vdb": {Path: "/b", Host: "h1"}})
+	want("", "h1 web1 "+l.path+" /b")
+	want("web1", "h1 web1 "+l.path+" /b")
+	want("web2", "")
+
+	l.must(l.a.node.Libvirt.WithDomain(t.Context(), "web1", "take a snapshot of", func(d *libvirt.Domain) error {
+		snapshot, err := d.CreateSnapshotXML("<domainsnapshot><name>before</name></domainsnapshot>", 0)
+		if err != nil {
+			return err
+		}
+		defer snapshot.Free()
+		want("", "h1 web1 "+l.path+" /b before")
+		return snapshot.Delete(0)
+	}))
+
+	l.wantAside(true)
+	l.must(os.Remove(l.path + ".hamgr-base"))
+	want("", "h1 web1 /b")
+	l.breakPath(l.recordFile())
+	if got, err := l.a.LeftBehind(t.Context(), ""); err == nil {
+		t.Errorf("got %+v without the record, want an error", got)
+	}
+	l.cluster.state.Protections = nil
+	l.a.node.Libvirt.Close()
+	if got, err := l.a.LeftBehind(t.Context(), ""); err == nil {
+		t.Errorf("got %+v without libvirt, want an error", got)
+	}
+}
+
+func TestDiskFromAnotherHostIsAProblemOnlyBesideTheOtherImages(t *testing.T) {
+	l := newLeftImage(t)
+	here, elsewhere := core.Origin{Path: l.path, Host: "h1"}, core.Origin{Path: "/b", Host: "h2", Added: true}
+	for name, c := range map[string]struct {
+		vda, vdb core.Origin
+		file     string
+		want     bool
+	}{
+		"it was added":          {here, elsewhere, "vdb.raw", true},
+		"it was left out":       {here, core.Origin{Path: "/b", Retired: true}, "vdb.raw", true},
+		"its host is unknown":   {here, core.Origin{Path: "/b"}, "vdb.raw", false},
+		"it is on a share":      {here, elsewhere, "vdb.qcow2", false},
+		"the others are not":    {core.Origin{Path: l.path, Host: "h2"}, elsewhere, "vdb.raw", false},
+		"the others were added": {core.Origin{Path: l.path, Host: "h1", Added: true}, elsewhere, "vdb.raw", false},
+		"those are retired":     {core.Origin{Path: l.path, Host: "h1", Retired: true}, elsewhere, "vdb.raw", false},
+	} {
+		l.define(fileDisk(l.path) + strings.Replace(fileDisk(l.a.node.DiskDir+"/web1/4/"+c.file), "vda", "vdb", 1))
+		l.setOrigins("h1", map[string]core.Origin{"vda": c.vda, "vdb": c.vdb})
+		got, err := l.a.copyProblem(t.Context(), "web1", oldUUID)
+		if err != nil || strings.Contains(got, "hamgr disks web1 --move "+filepath.Dir(l.path)+" --disk vdb") != c.want {
+			t.Errorf("%s: got %q and %v, want the remedy: %t", name, got, err, c.want)
+		}
 	}
 }

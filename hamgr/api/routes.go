@@ -44,6 +44,9 @@ func (s *Server) routes() []route {
 		{"GET /v1/unused-disks", apiv1.Viewer, answer(s.unusedDisks),
 			"[]UnusedDisk: List the images and copies on all hosts that no guest runs from. ?domain=NAME: Return only " +
 				"those of this guest."},
+		{"GET /v1/left-behind", apiv1.Viewer, answer(s.leftBehind),
+			"[]LeftBehind: List the own images and the snapshots of protected guests, which stay on their hosts. " +
+				"?domain=NAME: Return only those of this guest. ?host=NAME: Return only those on this host."},
 		{"GET /v1/guests/{domain}/tuning", apiv1.Viewer, answer(s.tuning),
 			"Tuning: List changes that would shorten a guest's checkpoint pauses. ?here: Look only on this host."},
 		{"GET /v1/guests/{domain}/disks", apiv1.Viewer, answer(s.disks),

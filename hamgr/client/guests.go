@@ -35,6 +35,12 @@ func (c *Client) UnusedDisks(ctx context.Context, domain string) ([]apiv1.Unused
 	return Get[[]apiv1.UnusedDisk](ctx, c, "/v1/unused-disks?domain="+url.QueryEscape(domain))
 }
 
+// LeftBehind lists the own images and the snapshots of protected guests. If domain or host is not empty, it lists only
+// those of that guest or on that host.
+func (c *Client) LeftBehind(ctx context.Context, domain, host string) ([]apiv1.LeftBehind, error) {
+	return Get[[]apiv1.LeftBehind](ctx, c, "/v1/left-behind?"+url.Values{"domain": {domain}, "host": {host}}.Encode())
+}
+
 // MoveDisks starts moving the disks of a guest on any host out of disk_dir. Repeat the call with the ID of the response
 // until the move is done.
 func (c *Client) MoveDisks(ctx context.Context, domain string, q apiv1.DiskMoveRequest) (apiv1.DiskMove, error) {

@@ -74,6 +74,21 @@ func hostOfOrigins(origins map[string]Origin, added bool) string {
 	return ""
 }
 
+// CurrentOrigins returns the original images to which a guest can return. Those below an overlay on shared storage have
+// no host, because every host uses them.
+func (s State) CurrentOrigins(name string) map[string]Origin {
+	origins := maps.Clone(s.OriginsOf(name))
+	if p := s.Protections[name]; !p.CopyShared {
+		for _, d := range ParseSharedDisks(p.Shared) {
+			if o, known := origins[d.Target]; known {
+				origins[d.Target] = Origin{Path: o.Path, Format: o.Format}
+			}
+		}
+	}
+	maps.DeleteFunc(origins, func(_ string, o Origin) bool { return o.Retired || o.Host != "" && s.Nodes[o.Host].Name == "" })
+	return origins
+}
+
 // IsOn reports whether the disk's image may be on a host, and the guest can return to it.
 func (o Origin) IsOn(host string) bool { return !o.Retired && (o.Host == "" || o.Host == host) }
 

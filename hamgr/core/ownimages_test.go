@@ -171,3 +171,23 @@ func TestHostOfImagesNeedsTheLevelAndAMember(t *testing.T) {
 	s.Nodes["h2"] = Node{Name: "h2", RunID: "r/14"}
 	wantEqual(t, "the origin beside an older host", s.OriginsOn("h1", images)["vda"], Origin{Path: "/a"})
 }
+
+func TestOriginsThatAGuestCanReturnTo(t *testing.T) {
+	origins := map[string]Origin{
+		"vda": {Path: "/a", Host: "h1"}, "vdb": {Path: "/b"}, "vdc": {Host: "h1", Retired: true}, "vdd": {Path: "/d", Format: "raw", Host: "h9"},
+	}
+	s := State{Nodes: map[string]Node{"h1": {Name: "h1"}}, Ended: map[string]Ended{"ended": {Origins: origins}}}
+	s.Protections = map[string]Protection{
+		"copied":   {Order: Order{Origins: origins, Shared: "vdd (NFS)", CopyShared: true}},
+		"overlays": {Order: Order{Origins: origins, Shared: "vdd (NFS), vde (NFS)"}},
+	}
+	for _, name := range []string{"overlays", "copied", "ended"} {
+		want := map[string]Origin{"vda": origins["vda"], "vdb": origins["vdb"]}
+		if name == "overlays" {
+			want["vdd"] = Origin{Path: "/d", Format: "raw"}
+		}
+		if got := s.CurrentOrigins(name); !maps.Equal(got, want) {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
+		}
+	}
+}

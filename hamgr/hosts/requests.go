@@ -56,6 +56,12 @@ type Host struct {
 		[]apiv1.UnusedDisk, error,
 	) `route:"GET /v1/agent/unused-disks?domain" witness:"allowed"`
 
+	// LeftBehind lists the own images and the snapshots that protected guests have on this host. If domain is not empty,
+	// it lists only those of that guest.
+	LeftBehind func(ctx context.Context, domain string) (
+		[]apiv1.LeftBehind, error,
+	) `route:"GET /v1/agent/left-behind?domain" witness:"allowed"`
+
 	// ImageInUse reports whether a guest on this host uses an image on a share, also as a backing file. The definition of
 	// the guest with the given UUID counts only while that guest runs.
 	ImageInUse func(ctx context.Context, uuid string, paths []string, inode uint64) (

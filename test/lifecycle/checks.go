@@ -32,16 +32,21 @@ func (c *cluster) check(ctx context.Context) error {
 	)
 }
 
+// addedElsewhere is part of the warning about a data disk that was attached on another host. The model never moves those.
+const addedElsewhere = "although its other images are on this host"
+
 // checkHealth fails if the status shows a problem, or an alarm has not ended.
 func (c *cluster) checkHealth(ctx context.Context) error {
 	status, err := c.checkPlacement(ctx)
 	if err != nil {
 		return err
 	}
+	status.Problems = slices.DeleteFunc(status.Problems, func(p apiv1.Problem) bool { return strings.Contains(p.Message, addedElsewhere) })
 	if health, _ := status.Health(""); !health.OK || len(status.Nodes) != c.nodeCount() {
 		return fmt.Errorf("the status of the %d hosts is: %s", len(status.Nodes), health.Text)
 	}
 	alarms, err := query[[]apiv1.Alarm](ctx, c, c.anyHost(), "alarm list")
+	alarms = slices.DeleteFunc(alarms, func(a apiv1.Alarm) bool { return strings.Contains(a.Cause, addedElsewhere) })
 	if len(alarms) > 0 {
 		return fmt.Errorf("alarms are active: %+v", alarms)
 	}

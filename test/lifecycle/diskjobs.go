@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -78,8 +79,8 @@ func (c *cluster) detachDisk(ctx context.Context, g *guest, d *dataDisk, live, n
 	return c.changeDisks(ctx, g, scope, command)
 }
 
-// moveDisk moves the guest's first disk to a pool.
+// moveDisk moves the guest's first disk to a pool, which retires its images on other hosts.
 func (c *cluster) moveDisk(ctx context.Context, g *guest, pool string) error {
-	delete(g.copies.own, "vda")
+	maps.DeleteFunc(g.copies.own, func(target string, own ownImage) bool { return target == "vda" || own.host != g.host })
 	return c.sh(ctx, c.anyHost(), "hamgr disks %s --move %s --disk vda", g.name, pool)
 }

@@ -5,8 +5,10 @@ package testbed
 import (
 	"encoding/base64"
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/guest/image"
@@ -124,5 +126,64 @@ END`, base64.StdEncoding.EncodeToString(header.Bytes()), clone))
 	awaitPhase(t, b, core.Off)
 	onHost(t, b, "h3", "rm "+path+" && hamgr start g1")
 	r.tell(t)
+	r.check(t)
+}
+
+// TestGuestHasItsImagesOnOneHost follows a guest from h1 to h3 for good. It has a snapshot, and gets a disk on h2.
+func TestGuestHasItsImagesOnOneHost(t *testing.T) {
+	const dir, added, moved = "/var/lib/libvirt/images", "/var/lib/libvirt/images/g1-added.raw", "/srv/moved/g1-vda.qcow2"
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	r := startOn(t, b, image.Disk{Format: "qcow2"})
+	defer showOwnImage(t, b)
+	says := func(host, script string, want ...string) {
+		t.Helper()
+		got := strings.Join(strings.Fields(saidOn(t, b, host, script+" 2>&1")), " ")
+		for _, text := range want {
+			if !strings.Contains(got, text) {
+				t.Errorf("%s: got %q, want %q in it", script, got, text)
+			}
+		}
+	}
+	awaitRetired := func(host, deletable, path string) {
+		t.Helper()
+		awaitOn(t, b, host, fmt.Sprintf(`hamgr disks | grep -qE '^g1 +%s +set-aside .* %s +%s.hamgr-base' && `+
+			`! hamgr disks | tr -s ' \n' ' ' | grep -q '%[3]s.hamgr-base on %[1]s: it is outdated, but the guest can return'`, host, deletable, path))
+	}
+	onHost(t, b, "h1", "virsh -q snapshot-create-as g1 before")
+	tell(t, b, "h1", "protect", "g1", "--mode", "restart")
+	says("h3", "hamgr move g1 h2 --dry-run", "stay on h1 ("+ownQcow2+")", "hamgr disks g1 --move "+dir, "stay on h1 (before)")
+
+	// A disk that is added on another host is brought to the others.
+	moveTo(t, b, "h2")
+	onHost(t, b, "h2", "truncate -s 16M "+added+" && hamgr solo g1 -- virsh attach-disk g1 "+added+" vdb --subdriver raw --persistent")
+	says("h3", "hamgr disks g1", ownQcow2+" on h1")
+	moveTo(t, b, "h1")
+	remedy := "hamgr disks g1 --move " + dir + " --disk vdb"
+	awaitOn(t, b, "h1", "! virsh domblklist g1 | grep -q own.qcow2 && hamgr status | tr -s ' \\n' ' ' | grep -q '"+remedy+"'")
+	onHost(t, b, "h1", remedy)
+	awaitOn(t, b, "h1", "hamgr status --check")
+	awaitRetired("h2", "yes", added)
+	r.tell(t)
+
+	// Only one disk is moved, while the former host is down.
+	moveTo(t, b, "h3")
+	onHost(t, b, "h1", "sync")
+	powerOff(t, b, "h1")
+	awaitGuest(t, b, "its replica on h2", func(p apiv1.ProtectionStatus) bool { return p.Backup == "h2" && p.Phase == core.Protected })
+	says("h2", "hamgr node remove h1 --dry-run", ownQcow2, added, "cannot tell which snapshots")
+	onHost(t, b, "h3", "mkdir -m 777 /srv/moved && hamgr disks g1 --move /srv/moved --disk vda")
+	powerOn(t, b, "h1")
+	awaitRetired("h1", "maybe", ownQcow2)
+	awaitRetired("h1", "yes", added)
+	moveTo(t, b, "h1")
+	onHost(t, b, "h1", "! virsh domblklist g1 | grep -q qcow2 && test -f "+ownQcow2+".hamgr-base && test -f "+added+".hamgr-base")
+	r.tell(t)
+
+	// The host with the image is retired.
+	says("h1", "hamgr drain h3", "The own images of g1 stay on h3")
+	says("h1", "hamgr node remove h3 --dry-run -o json", `"left_behind"`, moved)
+	powerOff(t, b, "h3")
+	removeHost(t, b, "h1", "h3")
+	onHost(t, b, "h1", "hamgr disks g1 -o json >/tmp/disks && ! grep -F "+moved+" /tmp/disks")
 	r.check(t)
 }

@@ -52,3 +52,24 @@ func ProtectedNames(guests []apiv1.ProtectionStatus) (names []string) {
 	}
 	return names
 }
+
+// LeftBehind lists the own images and the snapshots of one guest, or those on one host. A failed request yields an entry
+// that says so.
+func (a *App) LeftBehind(ctx context.Context, guest, host string) []apiv1.LeftBehind {
+	ctx, cancel := context.WithTimeout(ctx, LookupTimeout)
+	defer cancel()
+	list, err := a.Client().LeftBehind(ctx, guest, host)
+	if err != nil {
+		return []apiv1.LeftBehind{{Host: host, Unknown: apiv1.AsError(err).Message}}
+	}
+	return list
+}
+
+// WarnAboutLeftBehind prints a result of LeftBehind.
+func (a *App) WarnAboutLeftBehind(list []apiv1.LeftBehind) {
+	for _, l := range list {
+		for _, text := range l.Warnings() {
+			a.Warnf("%s", text)
+		}
+	}
+}

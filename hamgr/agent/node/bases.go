@@ -124,9 +124,10 @@ func (n *Node) ExpectedBases(ctx context.Context, name, uuid string) (targets []
 	ctx, cancel := context.WithTimeout(ctx, storageid.Patience)
 	defer cancel()
 	images, _ := image.OwnImages(n.Libvirt, uuid) // Without the record, there will be no overlay either.
+	s := n.Cluster.State()
 	for target, o := range images {
 		lost := o.IsAside && (o.Damage != "" || o.Check(ctx).State != storageid.Present || o.CheckNameFree(ctx, uuid) != nil)
-		if !o.MergesOnRequest() && !lost && !n.MayHaveDiverged(n.Cluster.State(), name, uuid, o) {
+		if !o.MergesOnRequest() && !lost && !n.MayHaveDiverged(s, name, uuid, o) && !n.IsFormer(s, name, o) {
 			targets = append(targets, target)
 		}
 	}

@@ -148,6 +148,12 @@ func (n *Node) MayHaveDiverged(s core.State, name, uuid string, o image.Own) boo
 	return e.UUID != uuid || e.Lost || e.DisksSince != o.Timeline || slices.Contains(e.Diverged, n.Name)
 }
 
+// IsFormer reports whether a guest will not return to an own image, because it has had others since, on any host.
+func (n *Node) IsFormer(s core.State, name string, o image.Own) bool {
+	origins := s.OriginsOf(name)
+	return !origins[o.Target].IsOn(n.Name) || o.Replaced(origins)
+}
+
 // SetAside sets aside the own images that a guest has left, if it has settled on a host. xml is that host's
 // description of the guest.
 func (n *Node) SetAside(ctx context.Context, name, uuid, xml string) error {
@@ -206,8 +212,8 @@ func (n *Node) CheckBase(ctx context.Context, s core.State, name, uuid string, o
 		return fmt.Errorf("a merge may still write to %s", o.Aside)
 	case n.MayHaveDiverged(s, name, uuid, o):
 		return fmt.Errorf("%s may have writes that no other copy has", o.Path)
-	case o.Replaced(s.OriginsOf(name)):
-		return fmt.Errorf("disk %s has had another image since it left %s", o.Target, o.Path)
+	case n.IsFormer(s, name, o):
+		return fmt.Errorf("the guest has had another image since disk %s left %s", o.Target, o.Path)
 	}
 	return cmp.Or(o.Check(ctx).Err, o.CheckNameFree(ctx, uuid))
 }

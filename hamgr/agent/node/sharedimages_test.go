@@ -325,3 +325,58 @@ func TestRenamedImageIsNotMistakenForADeletedOne(t *testing.T) {
 	h.editImage(func(o *image.Own) { o.Target = "vdb" }) // The guest has not left this disk, so only the search can fail.
 	h.wantError(h.SetAside(t.Context(), "g1", "u", guestOnCopy), "read the record")
 }
+
+func TestHostReportsWhichImagesItHas(t *testing.T) {
+	const uuid = shareGuestUUID
+	onH1 := func(h *shareHost) { h.edit(func(p *core.Protection) { p.Primary = "h1" }) }
+	edit := func(change func(*image.Own)) func(*shareHost) {
+		return func(h *shareHost) { onH1(h); h.editImage(change) }
+	}
+	for name, c := range map[string]struct {
+		prepare    func(*shareHost)
+		from, want string // want has the host, and "runs" if the guest runs from the image
+	}{
+		"it has left":        {prepare: func(*shareHost) {}, want: "h1"},
+		"it runs from it":    {prepare: onH1, want: "h1 runs"},
+		"it is set aside":    {prepare: edit(func(o *image.Own) { o.IsAside = true }), want: "h1"},
+		"it is another file": {prepare: edit(func(o *image.Own) { o.Path, o.Source, o.Name = "/b", "/b", "/b" })},
+		"it is retired":      {prepare: edit(func(o *image.Own) { o.IsAside, o.Retired = true, true })},
+		"it was moved":       {prepare: edit(func(o *image.Own) { o.IsAside = true }), from: "/b", want: "h1 runs"},
+		"it has not settled": {prepare: func(h *shareHost) { onH1(h); h.edit(func(p *core.Protection) { p.OlderDisks = "vda" }) }, want: "h1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newShareHost(t)
+			h.define("g1", uuid, h.path)
+			h.edit(func(p *core.Protection) { p.UUID, p.Origins = uuid, map[string]core.Origin{"vda": {Path: h.path}} })
+			c.prepare(h)
+			must(t, os.Rename(h.recordFile(), filepath.Join(filepath.Dir(h.recordFile()), uuid)))
+			must(t, h.ReportMoved(t.Context(), "g1", uuid, map[string]string{"vda": c.from}))
+			o := h.proposed[0].Origins["vda"]
+			if got := o.Host + map[string]string{h.path: " runs"}[o.Path]; got != c.want || o.MovedFrom != c.from {
+				t.Errorf("got %+v, want %q and a move from %q", o, c.want, c.from)
+			}
+
+			// Once the state has the report, it is not repeated. A new host is.
+			h.edit(func(p *core.Protection) { p.ImageHosts = []core.ImageHost{*h.proposed[0].ImageHost} })
+			must(t, h.ReportOwn(t.Context(), "g1", uuid))
+			h.edit(func(p *core.Protection) { p.Origins = p.OriginsAfter("h1", h.proposed[0].Origins) })
+			must(t, h.ReportOwn(t.Context(), "g1", uuid))
+			if again := len(h.proposed) - 1; again != min(len(c.want), 1) {
+				t.Errorf("got %d more reports, want one if the origin lacked its host", again)
+			}
+		})
+	}
+}
+
+func TestNoOverlayLiesOnAFormerImage(t *testing.T) {
+	h := newImageHost(t)
+	o := h.setAside()
+	for origin, former := range map[core.Origin]bool{{Path: h.path, Host: "h1"}: false, {Path: h.path, Host: "h3"}: true, {Path: "/b"}: true} {
+		s := protectedOnH2(func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": origin} })
+		h.Cluster = managers{s}
+		err, bases := h.CheckBase(t.Context(), s, "g1", "u", o), h.ExpectedBases(t.Context(), "g1", "u")
+		if (err != nil) != former || (len(bases) == 0) != former {
+			t.Errorf("%+v: got %v and the bases %q, want a refusal: %t", origin, err, bases, former)
+		}
+	}
+}

@@ -104,6 +104,11 @@ func (o Own) Replaced(origins map[string]core.Origin) bool {
 	return known && !o.leadsTo(origin.Path)
 }
 
+// MovedOn reports whether hamgr has moved the disk from this image to its present one, which is thus the same disk.
+func (o Own) MovedOn(origins map[string]core.Origin) bool {
+	return o.leadsTo(origins[o.Target].MovedFrom)
+}
+
 // MergesOnRequest reports whether the image can have an overlay only from an earlier release. Such a merge may fill a thin
 // pool, or complete a disk that has been rolled back, so it is never automatic.
 func (o Own) MergesOnRequest() bool { return o.unfitness() != "" }

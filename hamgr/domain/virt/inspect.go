@@ -1,7 +1,9 @@
 package virt
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"libvirt.org/go/libvirt"
 
@@ -93,6 +95,19 @@ func transferableXML(d *libvirt.Domain, state domainState, live string) (string,
 		return "", err
 	}
 	return PortableXML(migratable, live)
+}
+
+// SnapshotNames returns the sorted names of the libvirt snapshots of all domains that have any, by UUID.
+func (h *Host) SnapshotNames(ctx context.Context) (map[string][]string, error) {
+	return Query(ctx, h, "list the snapshots", func(c *libvirt.Connect) (map[string][]string, error) {
+		names := map[string][]string{}
+		return names, ForEachDomain(c, libvirt.CONNECT_LIST_DOMAINS_HAS_SNAPSHOT, func(d *libvirt.Domain) error {
+			uuid, uuidErr := d.GetUUIDString()
+			list, err := d.SnapshotListNames(0)
+			names[uuid] = slices.Sorted(slices.Values(list))
+			return cmp.Or(uuidErr, err)
+		})
+	})
 }
 
 // CountSnapshots returns the number of a guest's libvirt snapshots for a warning, or 0 if it is unknown.

@@ -17,6 +17,7 @@ func agentRequests(a *agent.Agent) hosts.Host {
 		Guests:           a.Guests,
 		Sightings:        a.Sightings,
 		UnusedDisks:      a.UnusedDisks,
+		LeftBehind:       a.LeftBehind,
 		ImageInUse:       a.ImageInUse,
 		TakenNames:       a.TakenNames,
 		DiskCopies:       a.DiskCopies,

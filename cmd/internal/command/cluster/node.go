@@ -31,13 +31,21 @@ func (a *app) node() *cobra.Command {
 	}, a.removeNode(), a.reportNode())
 }
 
+// removal is the output of hamgr node remove.
+type removal struct {
+	Node       string             `json:"node"`
+	State      string             `json:"state,omitempty"`
+	DryRun     bool               `json:"dry_run,omitempty"`
+	LeftBehind []apiv1.LeftBehind `json:"left_behind,omitempty"`
+}
+
 func (a *app) removeNode() *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
 		Use: "remove <node>", Short: "Permanently remove a node from the cluster", Args: cobra.ExactArgs(1),
 		Long: `Remove a retired, dead or stolen node, and revoke its certificate. It must have no protected guests or
 replicas: drain it first, or see "Replace a host" in docs/recipes.md. The command warns about guests that name the node
-with --prefer or --backup.
+with --prefer or --backup, and lists the guests' own images and snapshots that stay on it.
 
 A manager that is down loses its vote, if managers are selected automatically. Any other manager needs hamgr manager
 remove first; hamgr manager auto then restores automatic selection.`,
@@ -47,19 +55,21 @@ remove first; hamgr manager auto then restores automatic selection.`,
 			if dryRun && err != nil {
 				return err
 			}
+			r := removal{Node: args[0], DryRun: dryRun, LeftBehind: a.LeftBehind(cmd.Context(), "", args[0])}
+			a.WarnAboutLeftBehind(r.LeftBehind)
 			if dryRun {
-				return a.Printf(map[string]any{"node": args[0], "dry_run": true}, "This was a dry run. Nothing was changed.\n")
+				return a.Printf(r, "This was a dry run. Nothing was changed.\n")
 			}
 			// Otherwise that error does not matter. A stolen host must be removed in any case.
 			path := "/v1/nodes/" + url.PathEscape(args[0])
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, nil); err != nil {
 				return err
 			}
-			return a.Printf(map[string]string{"node": args[0], "state": "removed"},
-				"%s removed from the cluster\n", args[0])
+			r.State = "removed"
+			return a.Printf(r, "%s removed from the cluster\n", args[0])
 		},
 	}
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the guests' rules that the removal would break")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the rules that the removal would break, and what stays behind")
 	return c
 }
 

@@ -57,3 +57,16 @@ func TestRemovalNamesTheRulesThatItBreaks(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovalSaysWhatStaysBehind(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{apiv1.Status{Leader: "h1", Index: 1, Nodes: []apiv1.NodeStatus{{Node: core.Node{Name: "h4"}}}}}
+	n.Answers["DELETE /v1/nodes/h4"] = []any{map[string]any{}}
+	n.Answers["GET /v1/left-behind"] = []any{[]apiv1.LeftBehind{{Host: "h4", Domain: "web1", Snapshots: []string{"before"}}}}
+	const warning = "warning: the libvirt snapshots of web1 stay on h4 (before)"
+	n.Want(t, 0, `"before"`, warning, "node", "remove", "h4", "--dry-run", "-o", "json")
+	n.Want(t, 0, `"removed"`, warning, "node", "remove", "h4", "-o", "json")
+
+	n.Answers["GET /v1/left-behind"] = []any{apiv1.Failure(apiv1.CodeFailed, "", "no answer")}
+	n.Want(t, 0, "h4 removed", "stay on h4: no answer", "node", "remove", "h4")
+}

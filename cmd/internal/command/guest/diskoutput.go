@@ -13,7 +13,11 @@ import (
 func showDisks(w io.Writer, g apiv1.GuestDisks) {
 	var rows [][]string
 	for _, d := range g.Disks {
-		rows = append(rows, []string{d.Target, d.Newest, cmp.Or(g.Origins[d.Target].Path, "-")})
+		origin := g.Origins[d.Target]
+		if !origin.IsOn(g.Node) {
+			origin.Path += " on " + origin.Host
+		}
+		rows = append(rows, []string{d.Target, d.Newest, cmp.Or(origin.Path, "-")})
 	}
 	switch {
 	case len(rows) > 0:

@@ -31,7 +31,8 @@ its overlay, --keep-older continues from the image alone, and keeps the overlay.
 
 --move copies hamgr's raw files to new files, logical volumes or RBD images while the guest runs or is off, with their
 original names and formats. It replaces a set-aside image of that name, unless that has snapshots or writes that
-exist nowhere else. With --disk, it also moves your own image, and keeps the original.`,
+exist nowhere else. With --disk, it also moves your own image, and keeps the original. The guest no longer returns to its
+images on other hosts, which stay until you delete them.`,
 		Example: "  hamgr disks\n  hamgr disks web1 --keep h2\n" +
 			"  hamgr disks web1 --merge\n  hamgr disks web1 --move ssd --disk vda --format qcow2",
 		Args: func(cmd *cobra.Command, args []string) error {

@@ -29,6 +29,8 @@ type drainResult struct {
 	Remaining []string `json:"remaining,omitempty"`
 	// Stopped describes the protected guests that are off or lost, and that stay on the host or have a replica there.
 	Stopped []string `json:"stopped,omitempty"`
+	// LeftBehind lists the own images and the snapshots on the host. It is absent with --until-restart.
+	LeftBehind []apiv1.LeftBehind `json:"left_behind,omitempty"`
 	// Exposure is the estimate, made beforehand, of each guest's time without a replica.
 	Exposure map[string]int `json:"exposure_s,omitempty"`
 	// Plan is the leader's prediction for each of Guests and Replicas.
@@ -48,7 +50,7 @@ func (a *app) drain() *cobra.Command {
 		Long: `Move all protected guests and replicas off a host (by default, this one), which receives no new ones
 until hamgr undrain. Unprotected guests are only listed. Each guest stays protected while its disks are copied (seeded),
 and lacks a replica only while its memory is copied. With only two hosts, guests run without a replica.
-Stopped guests move too, without being started.
+Stopped guests move too, without being started. The guests' own images and snapshots stay on the host.
 
 The command first prints its plan, and asks on a terminal before rebooting a guest in restart mode that cannot be
 migrated. A guest that would need an unannounced reboot or loss of its replica waits until you repeat the command with
@@ -86,6 +88,9 @@ plan, unless you pass --only-allowed or an --allow flag.`,
 			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
 			if !unattended {
 				r.Consent = allowed.consentTo(r.Plan)
+			}
+			if !q.UntilRestart {
+				a.noteLeftBehind(cmd.Context(), &r, s)
 			}
 			if dryRun {
 				return a.printDrainPlan(cmd.Context(), r, noPlan)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -82,5 +83,29 @@ func (a *app) warnAboutRemaining(ctx context.Context, r *drainResult) {
 	if len(r.Remaining) > 0 {
 		a.Warnf("unprotected guests stay on %s and will stop if it shuts down: %s", r.Node,
 			strings.Join(r.Remaining, ", "))
+	}
+}
+
+// noteLeftBehind fills in r.LeftBehind. Most drained hosts return, so it prints only one line.
+func (a *app) noteLeftBehind(ctx context.Context, r *drainResult, s apiv1.Status) {
+	if !slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Disks }) {
+		return
+	}
+	r.LeftBehind = a.LeftBehind(ctx, "", r.Node)
+	var guests []string
+	for _, l := range r.LeftBehind {
+		switch {
+		case l.Domain == "":
+			a.WarnAboutLeftBehind([]apiv1.LeftBehind{l})
+		case len(l.Snapshots) > 0:
+			guests = append(guests, l.Domain+" (with snapshots)")
+		default:
+			guests = append(guests, l.Domain)
+		}
+	}
+	if len(guests) > 0 {
+		fmt.Fprintln(a.ErrOut, command.SingleLine(a.WithProgramName(fmt.Sprintf(
+			"The own images of %s stay on %s. If you are retiring it, hamgr node remove %[2]s --dry-run says how to bring them along.",
+			strings.Join(guests, ", "), r.Node))))
 	}
 }

@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -8,6 +9,12 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
+
+// moveResult is the output of hamgr move.
+type moveResult struct {
+	core.Protection
+	LeftBehind []apiv1.LeftBehind `json:"left_behind,omitempty"`
+}
 
 func (a *app) move() *cobra.Command {
 	var q apiv1.FailoverRequest
@@ -21,10 +28,12 @@ hamgr first copies (seeds) the disks while the guest stays protected. It lacks a
 copied. In restart mode, a guest that QEMU cannot migrate is rebooted. A stopped guest moves without being started.
 
 The command first prints its plan, and asks on a terminal before a reboot or a loss of the replica. If either becomes
-necessary unannounced, the guest stays where it is, unless you pass an --allow flag.`,
+necessary unannounced, the guest stays where it is, unless you pass an --allow flag.
+
+The destination becomes the guest's preferred host. Its own images and snapshots stay behind, and the command lists
+them. To bring the disks along, run hamgr disks --move afterwards.`,
 		Example: "  hamgr move web1\n  hamgr move web1 h2 --dry-run",
 	})
-	move := c.RunE
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := a.Status(cmd.Context())
 		if err != nil {
@@ -39,18 +48,23 @@ necessary unannounced, the guest stays where it is, unless you pass an --allow f
 			return a.cancelMove(cmd.Context(), p.Protection)
 		}
 
-		a.warnAboutSnapshots(cmd.Context(), p.Protection)
+		left := a.leftBehind(cmd, p.Protection, cmp.Or(q.To, p.Backup, p.Spare.Node))
 		work := apiv1.Work{Move: p.Domain, To: q.To, NoSeed: q.NoSeed}
 		if dryRun {
-			return a.printMovePlan(cmd.Context(), work)
+			return a.printMovePlan(cmd.Context(), work, left)
 		}
 		if q.Consent, err = a.confirmMove(cmd, work, allowed); err != nil {
 			return err
 		}
 		if p.Phase == core.Off {
-			return a.moveOff(cmd, p.Domain, q.To)
+			return a.moveOff(cmd, p.Domain, q.To, left)
 		}
-		return move(cmd, args)
+		limit, _ := cmd.Flags().GetDuration("timeout")
+		moved, err := a.awaitFailover(cmd, args[0], q, limit)
+		if err != nil {
+			return err
+		}
+		return a.Printf(moveResult{moved, left}, runsOn, moved.Domain, moved.Primary, moved.Generation)
 	}
 	c.Flags().BoolVar(&allowed.Reboot, "allow-reboot", false, "reboot the guest if it cannot be migrated live")
 	c.Flags().BoolVar(&allowed.NoReplica, "allow-no-replica", false,

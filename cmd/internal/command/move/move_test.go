@@ -1,7 +1,9 @@
 package move
 
 import (
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -37,14 +39,67 @@ func TestMoveAndStart(t *testing.T) {
 	}
 }
 
-func TestMoveWarnsAboutSnapshots(t *testing.T) {
-	n := newNode(t)
+// answerLeftBehind has web1 on h1 with its replica on h2, and an image on each of h1, h2 and h3.
+func answerLeftBehind(n *commandtest.Node, change func(*apiv1.ProtectionStatus)) {
 	answerWork(n, harmlessPlan)
-	var guest apiv1.HostGuest
-	guest.Domain, guest.UUID, guest.Node, guest.Snapshots = "web1", "u-1", "h1", 2
-	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{guest}}
+	s := commandtest.LargeGuest(func(p *apiv1.ProtectionStatus) { p.Disks = true; change(p) })
+	s.Node = "h1"
+	n.Answers["GET /v1/status"] = []any{s}
+	n.Answers["GET /v1/left-behind"] = []any{[]apiv1.LeftBehind{
+		{Host: "h1", Domain: "web1", Images: []string{"/a"}, Command: "bring", Snapshots: []string{"one"}},
+		{Host: "h2", Domain: "web2", Images: []string{"/b"}},
+		{Host: "h3", Unknown: "it is down"},
+		{Host: "h4", Domain: "web1", Snapshots: []string{"two"}},
+	}}
+}
 
-	n.Want(t, 0, "", "warning: the libvirt snapshots of web1 stay on h1", "move", "web1", "--dry-run")
+func TestMoveSaysWhatStaysBehind(t *testing.T) {
+	const snapshots, all = "one", "/a bring one down two"
+	for name, c := range map[string]struct {
+		change      func(*apiv1.ProtectionStatus)
+		flags, want string
+	}{
+		"for good":              {func(*apiv1.ProtectionStatus) {}, "", all},
+		"a dry run":             {func(*apiv1.ProtectionStatus) {}, "--dry-run", all},
+		"to its preferred host": {func(p *apiv1.ProtectionStatus) { p.Prefer = "h2" }, "", all},
+		"it prefers another":    {func(p *apiv1.ProtectionStatus) { p.Prefer = "h1" }, "", snapshots},
+		"it keeps its host":     {func(*apiv1.ProtectionStatus) {}, "--keep-home", snapshots},
+		"it has no disks":       {func(p *apiv1.ProtectionStatus) { p.Disks = false }, "", ""},
+	} {
+		n := newNode(t)
+		answerLeftBehind(n, c.change)
+		code, out, errOut := n.Hamgr(t, strings.Fields("move web1 -o json "+c.flags)...)
+		for _, text := range []string{out, errOut} {
+			got := strings.Join(regexp.MustCompile(`/a|/b|\b(bring|one|two|down)\b`).FindAllString(strings.ReplaceAll(text, "to bring", ""), -1), " ")
+			if code != 0 || !slices.Equal(slices.Sorted(strings.FieldsSeq(got)), slices.Sorted(strings.FieldsSeq(c.want))) {
+				t.Errorf("%s: got the exit code %d and %q, want %q in it", name, code, text, c.want)
+			}
+		}
+	}
+
+	n := newNode(t)
+	answerLeftBehind(n, func(p *apiv1.ProtectionStatus) { p.Backup = "" })
+	n.Answers["GET /v1/left-behind"] = []any{apiv1.Failure(apiv1.CodeFailed, "", "no answer")}
+	n.Want(t, 0, "", "stay on its hosts: no answer", "move", "web1", "--dry-run")
+}
+
+func TestDrainSaysWhatStaysBehind(t *testing.T) {
+	n := newNode(t)
+	answerLeftBehind(n, func(*apiv1.ProtectionStatus) {})
+	n.Want(t, 0, "", "The own images of web1 (with snapshots), web2, web1 (with snapshots) stay on h1.", "drain", "h1", "--dry-run")
+	n.Want(t, 0, `"left_behind"`, "stay on h3: it is down", "drain", "h1", "--dry-run", "-o", "json")
+	n.Want(t, 0, "", "", "drain", "h1", "--dry-run", "--until-restart")
+	answerLeftBehind(n, func(p *apiv1.ProtectionStatus) { p.Disks = false })
+	n.Want(t, 0, "", "", "drain", "h1", "--dry-run")
+	if got := n.Count("GET /v1/left-behind"); got != 2 {
+		t.Errorf("got %d requests, want none for a restart, or without disks", got)
+	}
+
+	answerLeftBehind(n, func(*apiv1.ProtectionStatus) {})
+	n.Answers["GET /v1/left-behind"] = []any{[]apiv1.LeftBehind{}}
+	if _, _, errOut := n.Hamgr(t, "drain", "h1", "--dry-run"); strings.Contains(errOut, "own images") {
+		t.Errorf("got %q for a host without images, want no note", errOut)
+	}
 }
 
 func TestCancellationPromisesOnlyWhatItCanKeep(t *testing.T) {

@@ -1,11 +1,10 @@
 package move
 
 import (
-	"context"
-	"fmt"
 	"slices"
 
-	"github.com/hamgr/hamgr/cmd/internal/command"
+	"github.com/spf13/cobra"
+
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
@@ -28,14 +27,23 @@ func checkMove(s apiv1.Status, args []string, q *apiv1.FailoverRequest) (apiv1.P
 	return p, err
 }
 
-// warnAboutSnapshots prints nothing if the hosts do not respond in time.
-func (a *app) warnAboutSnapshots(ctx context.Context, p core.Protection) {
-	ctx, cancel := context.WithTimeout(ctx, command.LookupTimeout)
-	defer cancel()
-	guests, _ := a.AllGuests(ctx)
-	for _, g := range guests {
-		if g.UUID == p.UUID && g.Node == p.Primary && g.Snapshots > 0 {
-			fmt.Fprintln(a.ErrOut, "warning:", g.SnapshotWarning())
+// leftBehind warns about what a guest does not take along to a host, and returns that. If the move keeps its preferred
+// host, the guest will return, so only the snapshots that it has now are mentioned.
+func (a *app) leftBehind(cmd *cobra.Command, p core.Protection, to string) (list []apiv1.LeftBehind) {
+	if !p.Disks {
+		return nil
+	}
+	keep, _ := cmd.Flags().GetBool("keep-home")
+	returns := keep || p.Prefer != "" && p.Prefer != to
+	for _, l := range a.LeftBehind(cmd.Context(), p.Domain, "") {
+		if returns {
+			l.Images, l.Command = nil, ""
+		}
+		concerned := !returns || l.Host == p.Primary && len(l.Snapshots) > 0
+		if concerned && (l.Host != to || l.Host == "") {
+			list = append(list, l)
 		}
 	}
+	a.WarnAboutLeftBehind(list)
+	return list
 }

@@ -11,13 +11,23 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
+// movePlan is the output of a dry run.
+type movePlan struct {
+	core.GuestPlan
+	LeftBehind []apiv1.LeftBehind `json:"left_behind,omitempty"`
+}
+
 // printMovePlan is the dry run of a move.
-func (a *app) printMovePlan(ctx context.Context, w apiv1.Work) error {
+func (a *app) printMovePlan(ctx context.Context, w apiv1.Work, left []apiv1.LeftBehind) error {
 	plans, err := a.askForPlan(ctx, w)
 	if err != nil {
 		return err
 	}
-	return a.Print(plans, func(w io.Writer) { showPlans(w, plans) })
+	result := []movePlan{}
+	for _, p := range plans {
+		result = append(result, movePlan{p, left})
+	}
+	return a.Print(result, func(w io.Writer) { showPlans(w, plans) })
 }
 
 // confirmMove prints the plan of a move, asks about any harm beyond allowed, and returns the user's consent.
