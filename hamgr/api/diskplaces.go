@@ -26,8 +26,20 @@ func (s *Server) diskDifferences(
 		unknown.Warning, unknown.Effect = true, fmt.Sprintf("cannot tell where %s keeps its disks: %v", p.Backup, err)
 		return []apiv1.Difference{unknown}
 	}
+	return describePlaces(p, places, info.Origins)
+}
+
+// describePlaces describes what a move does to the disks. Those that differ only in their names share an entry.
+func describePlaces(p core.Protection, places []apiv1.DiskPlace, own map[string]core.Origin) (list []apiv1.Difference) {
+	targets, entries := map[string][]string{}, map[string]int{} // by the effect on a disk without a name
 	for _, place := range places {
-		list = append(list, describePlace(p, place, info.Origins[place.Target]))
+		origin := own[place.Target]
+		effect := describePlace(p, nil, place, origin).Effect
+		if targets[effect] == nil {
+			entries[effect], list = len(list), append(list, apiv1.Difference{})
+		}
+		targets[effect] = append(targets[effect], place.Target)
+		list[entries[effect]] = describePlace(p, targets[effect], place, origin)
 	}
 	return list
 }
@@ -44,20 +56,22 @@ func diskDifference(p core.Protection) apiv1.Difference {
 	return apiv1.Difference{Code: "disks", Modes: []string{string(cmp.Or(p.Mode, core.Buffer))}}
 }
 
-// describePlace describes what a move does to a disk. own is its present image, unless hamgr has created that.
-func describePlace(p core.Protection, place apiv1.DiskPlace, own core.Origin) apiv1.Difference {
-	d := diskDifference(p)
+// describePlace describes what a move does to some disks that are alike. own is the present image of one of them, unless
+// hamgr has created that.
+func describePlace(p core.Protection, targets []string, place apiv1.DiskPlace, own core.Origin) apiv1.Difference {
+	d, disks := diskDifference(p), strings.Join(targets, ", ")
+	if len(targets) > 1 {
+		disks = "each of " + disks
+	}
 	if place.Overlay {
 		d.Warning = true
-		d.Effect = fmt.Sprintf("%s stays on shared storage, but its writes go to an overlay in %s",
-			place.Target, place.Dir)
+		d.Effect = fmt.Sprintf("%s stays on shared storage, but its writes go to an overlay in %s", disks, place.Dir)
 		d.Advice = "snapshots and backups of the share will lack these writes, so schedule hamgr backup --nightly"
 		return d
 	}
 
 	d.Warning = place.Warning
-	d.Effect = fmt.Sprintf("after a move or a failover, %s is a raw file in %s on %s", place.Target,
-		place.Dir, p.Backup)
+	d.Effect = fmt.Sprintf("after a move or a failover, %s is a raw file in %s on %s", disks, place.Dir, p.Backup)
 	if place.PassedOver != "" {
 		d.Effect += fmt.Sprintf(", not in pool %s (%s)", place.Pool, place.PassedOver)
 	}

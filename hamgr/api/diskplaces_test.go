@@ -29,10 +29,35 @@ func TestDescribePlace(t *testing.T) {
 		{apiv1.DiskPlace{Pool: "ssd", PageCache: true}, core.Origin{}, "page cache can lengthen pauses and failovers)", true},
 		{apiv1.DiskPlace{Overlay: true, Dir: "/disks"}, core.Origin{Path: "/nas/a", Format: "qcow2"}, "overlay in /disks", true},
 	} {
-		got := (&admission{info: apiv1.DomainInfo{Differences: []apiv1.Difference{describePlace(p, c.place, c.own)}}}).differences(t.Context())
+		got := (&admission{info: apiv1.DomainInfo{Differences: []apiv1.Difference{describePlace(p, []string{"vda"}, c.place, c.own)}}}).differences(t.Context())
 		if len(got) != 1 || !strings.HasSuffix(got[0].Effect, c.want) || got[0].Warning != c.warning {
 			t.Errorf("got %+v, want %q and the warning %t", got, c.want, c.warning)
 		}
+	}
+}
+
+func TestSimilarDisksShareOneDifference(t *testing.T) {
+	p := core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Backup: "h2"}}
+	places := []apiv1.DiskPlace{
+		{Target: "vda", Dir: "/ssd"}, {Target: "vdb", Dir: "/hdd"}, {Target: "vdc", Dir: "/ssd"},
+		{Target: "vdd", Dir: "/ssd"}, {Target: "vde", Dir: "/hdd"}, {Target: "vdf", Dir: "/ssd"},
+	}
+	own := map[string]core.Origin{}
+	for _, target := range []string{"vda", "vdb", "vdc", "vde", "vdf"} {
+		own[target] = core.Origin{Path: "/images/" + target, Format: "qcow2"}
+	}
+	var got []string
+	for _, d := range describePlaces(p, places, own) {
+		got = append(got, strings.TrimPrefix(d.Effect, "after a move or a failover, "))
+	}
+	const leaves = ", so it leaves the qcow2 format, with any internal snapshots"
+	want := []string{
+		"each of vda, vdc, vdf is a raw file in /ssd on h2" + leaves,
+		"each of vdb, vde is a raw file in /hdd on h2" + leaves,
+		"vdd is a raw file in /ssd on h2",
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
