@@ -157,7 +157,12 @@ func (q ProtectRequest) Resets(p core.Protection, given []Option) bool {
 
 // Conflicts reports whether q would change a fixed option of p.
 func (q ProtectRequest) Conflicts(p core.Protection) bool {
-	return slices.ContainsFunc(options, func(o Option) bool { return o.Fixed() && o.conflicts(q, p) })
+	return slices.ContainsFunc(options, func(o Option) bool { return o.Conflicts(q, p) })
+}
+
+// Conflicts reports whether o is a fixed option, and q would change its value in p.
+func (o Option) Conflicts(q ProtectRequest, p core.Protection) bool {
+	return o.Fixed() && o.conflicts(q, p)
 }
 
 // Change returns the request that sets the given options to their values in q. It skips fixed options.

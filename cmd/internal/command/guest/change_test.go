@@ -40,7 +40,6 @@ func TestProtectChanges(t *testing.T) {
 		n.Asked = nil
 	}
 
-	n.Want(t, 4, "", "web1 is already protected\n  do that", "protect", "web1")
 	n.Want(t, 4, "", "--backup cannot be changed", "protect", "web1", "--backup", "h3", "--epoch", "10ms")
 	n.Want(t, 2, "", "invalid --max-pause 0", "protect", "web1", "--max-pause", "0")
 	if n.Count("PATCH") > 0 {
@@ -48,4 +47,55 @@ func TestProtectChanges(t *testing.T) {
 	}
 	n.Answers["PATCH /v1/protections/web2"] = []any{apiv1.Failure(apiv1.CodeNotFound, "", "web2 is not protected")} // but the guest is protected, as web1
 	n.Want(t, 4, "", "web1 is already protected\n", "protect", "web2", "--epoch", "10ms")
+}
+
+// A script must be able to repeat hamgr protect, whether or not the guest has been off since.
+func TestProtectCanBeRepeated(t *testing.T) {
+	in := func(phase core.Phase) any {
+		return commandtest.Protection(phase, 1, func(p *apiv1.ProtectionStatus) { p.Pinned, p.Input, p.CopyShared = "h2", true, true })
+	}
+	const protected, refused = "web1 is protected: h1 -> h2\n", "web1 is already protected\n  do that"
+	failure, done := apiv1.Failure(apiv1.CodeFailed, "", "it is broken"), in(core.Protected)
+	for name, c := range map[string]struct {
+		args        string
+		status      []any
+		health      any
+		code        int
+		out, errOut string
+	}{
+		"it is protected":        {status: []any{done}, out: protected},
+		"JSON":                   {args: "-o json", status: []any{done}, out: `"phase": "protected"`},
+		"the same fixed options": {args: "--backup h2 --input on --copy-shared", status: []any{done}, out: protected},
+		"another fixed option":   {args: "--backup h2 --input off", status: []any{done}, code: 4, errOut: "--input cannot be changed"},
+		"no backup host":         {args: "--backup=", status: []any{done}, code: 4, errOut: "--backup cannot be changed"},
+		"a flag is turned off":   {args: "--copy-shared=false", status: []any{done}, code: 4, errOut: "--copy-shared cannot be changed"},
+		"unknown fixed options":  {args: "--input off", status: []any{failure}, code: 4, errOut: "--input cannot be changed"},
+		"it is syncing":          {status: []any{in(core.Syncing), done}, health: apiv1.Health{Settled: true}, out: protected},
+		"no wait":                {args: "--wait=false", status: []any{in(core.Syncing)}, out: "web1 is getting a new replica\n"},
+		"the wait fails":         {status: []any{in(core.Syncing), done}, health: failure, code: 1, errOut: "it is broken"},
+		"it has no replica":      {status: []any{in(core.Solo)}, code: 4, errOut: refused},
+		"it is lost":             {status: []any{in(core.Lost)}, code: 4, errOut: refused},
+		"it has another name":    {status: []any{apiv1.Status{Leader: "h1"}}, code: 4, errOut: refused},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.Answers["POST /v1/protections"] = []any{apiv1.Failure("already-protected", "do that", "web1 is already protected")}
+			n.Answers["GET /v1/status"], n.Answers["GET /v1/health"] = c.status, []any{c.health}
+			n.Want(t, c.code, c.out, c.errOut, strings.Fields("protect web1 "+c.args)...)
+			if n.Count("PATCH") > 0 || c.health == nil && n.Count("GET /v1/health") > 0 {
+				t.Errorf("got the requests %q, want no change and no needless wait", n.Asked)
+			}
+		})
+	}
+}
+
+func TestProtectPrintsAListOnlyForSeveralGuests(t *testing.T) {
+	for guests, want := range map[string]string{"web1": "{", "web1 db1": "["} {
+		n := newNode(t)
+		n.Answers["POST /v1/protections"] = []any{apiv1.Protected{Protection: core.Protection{Owner: core.Owner{Phase: core.Off}}}}
+		code, out, errOut := n.Hamgr(t, strings.Fields("protect -o json --wait=false "+guests)...)
+		if code != 0 || !strings.HasPrefix(out, want) {
+			t.Errorf("%s: got exit code %d and %q, want a document that begins with %s", guests, code, out+errOut, want)
+		}
+	}
 }

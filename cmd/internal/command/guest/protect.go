@@ -35,14 +35,15 @@ starts.
 
 Run the command again to change the options of a protected guest. Only --backup, --input, --overlay and --copy-shared
 cannot be changed. Options that you omit keep their values, and the replica is kept unless you change to or from restart
-mode.
+mode. Without a change, the command succeeds if the guest has a replica, and waits for one that is being built.
 
 If protection has a risk for the guest, such as a clock that nothing corrects, hamgr asks for your consent. Without a
 terminal, it refuses the guest unless --accept names the risk. If the guest has just started, it first waits for the
 guest agent, until three minutes after that start.
 
 With several guests, the names are checked first, and nothing is changed if one of them does not exist. Separate the
-values of --unbuffered, --after and --accept with commas, because a word after a space is the name of another guest.`,
+values of --unbuffered, --after and --accept with commas, because a word after a space is the name of another guest.
+With -o json, one guest gives an object, and several give a list.`,
 		Example: `  hamgr protect web1
   hamgr protect web1 db1 mail
   hamgr protect web1 --backup h2 --epoch 10ms
