@@ -152,6 +152,16 @@ func writeJSON(w io.Writer, v any, indent string) error {
 	return err
 }
 
+// Report is Printf for the result of a command whose standard output belongs to another program. It prints to standard
+// error, with -o json as one line.
+func (a *App) Report(v any, text string) {
+	if a.JSON() {
+		_ = writeJSON(a.ErrOut, v, "") // There is nowhere else to report a failure.
+		return
+	}
+	fmt.Fprint(a.ErrOut, text)
+}
+
 // Warnf prints a warning on standard error.
 func (a *App) Warnf(format string, args ...any) {
 	fmt.Fprintln(a.ErrOut, "warning:", SingleLine(a.WithProgramName(LocalizeTimes(fmt.Sprintf(format, args...)))))

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -31,4 +32,14 @@ func TestZone(t *testing.T) {
 	n.Want(t, 0, "until 2027-01-01 00:30:00 CET;", "", "status")
 	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeFailed, "try it after 2026-12-31T23:30:00.5Z", "closed since 2026-12-31T23:30:00Z")}
 	n.Want(t, 1, "", "hamgr: closed since 2027-01-01 00:30:00 CET\n  try it after 2027-01-01 00:30:00 CET\n", "status")
+}
+
+func TestReportLeavesStandardOutputAlone(t *testing.T) {
+	for format, want := range map[string]string{"table": "one\n", "json": "[1]\n"} {
+		var out, errOut strings.Builder
+		(&App{Out: &out, ErrOut: &errOut, Format: format}).Report([]int{1}, "one\n")
+		if out.Len() > 0 || errOut.String() != want {
+			t.Errorf("%s: got %q and %q, want only %q on standard error", format, &out, &errOut, want)
+		}
+	}
 }

@@ -10,11 +10,12 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
 func (a *app) solo() *cobra.Command {
-	job := soloJob{app: a}
+	job := soloJob{app: a, replicaIsResult: true}
 	var force bool
 	c := &cobra.Command{
 		Use:   "solo <guest> [-- <command> ...]",
@@ -35,7 +36,8 @@ If its host fails meanwhile, the guest is lost.
 
 With a command, protection resumes when that exits. The exit code is the command's, or 125 if hamgr did not run it. It
 simply runs if the guest is off or unprotected, and is refused where it could see outdated disks, as on the guest's
-former host. $HAMGR_HOST is the current host.
+former host. $HAMGR_HOST is the current host. Standard output belongs to the command, so hamgr reports the new replica on
+standard error, with -o json as one line.
 
 Without a command, protection resumes after --for or hamgr protect, once libvirt's backup jobs have ended. Usually only
 the changed blocks are copied. After you add a disk, resize a block device or leave an external snapshot, both hosts
@@ -78,4 +80,19 @@ read all data.`,
 	f.BoolVar(&job.ignoreOutdatedDisks, "ignore-outdated-disks", false,
 		"run the command even if it could see outdated disks")
 	return c
+}
+
+// reportReplica says that the job has ended its solo period. Standard output belongs to the job's work.
+func (j *soloJob) reportReplica(p core.Protection) {
+	if j.replicaIsResult {
+		j.Report(p, command.DescribeReplica(p))
+	} else {
+		fmt.Fprint(j.ErrOut, command.DescribeReplica(p))
+	}
+}
+
+// reportNoReplica says why the guest has no replica after the job. The exit code is still that of the job's work.
+func (j *soloJob) reportNoReplica(err error) {
+	j.Fail(apiv1.Failure(apiv1.CodeFailed, "see hamgr explain "+shell.Arg(j.guest),
+		"%s is not protected again yet: %v", j.guest, err), "")
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/shell"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -26,6 +25,7 @@ type soloJob struct {
 	period, timeout     time.Duration
 	ignoreOutdatedDisks bool
 	checkFirst          bool // keep the replica if the guest could not get a new one
+	replicaIsResult     bool // the command prints no other JSON document
 
 	previousEnd time.Time // the end of a period that somebody else had requested before
 	ownEnd      time.Time // the end of the period that this job requested last, by the cluster's clock
@@ -146,12 +146,11 @@ func (j *soloJob) finish(ctx context.Context) {
 	default:
 		var p core.Protection
 		if p, err = j.endSolo(ctx, j.guest, waitOptions{wait: true, timeout: j.timeout}); err == nil {
-			fmt.Fprint(j.ErrOut, command.DescribeReplica(p)) // standard output belongs to the command
+			j.reportReplica(p)
 		}
 	}
 	if err != nil {
-		fmt.Fprintf(j.ErrOut, "%s: %s is not protected again yet: %v; see hamgr explain %s\n",
-			j.ProgramName(), j.guest, err, shell.Arg(j.guest))
+		j.reportNoReplica(err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"encoding/json"
 	"net/http"
 	"slices"
 	"strings"
@@ -87,5 +88,37 @@ func TestSoloWaitsForARevertedGuest(t *testing.T) {
 		n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{{Domain: "web1", UUID: off.UUID, Node: "h1", Running: running}}}
 		n.Answers["GET /v1/health"] = []any{apiv1.Health{OK: true, Settled: true}}
 		n.Want(t, 0, "", want, "solo", "web1", "--url", n.URL, "--", "true")
+	}
+}
+
+func TestSoloReportsJSONBesideTheOutputOfItsCommand(t *testing.T) {
+	protected := commandtest.Protection(core.Protected, 1, nil)
+	idle := commandtest.Protection(core.Solo, 2, func(p *apiv1.ProtectionStatus) { p.Stats = &apiv1.Stats{} })
+	for want, end := range map[string]any{
+		`"phase":"protected"`: protected.Protections[0].Protection,
+		`"message":"web1 is not protected again yet: it is broken"`: apiv1.Failure(apiv1.CodeFailed, "", "it is broken"),
+	} {
+		n := newNode(t)
+		n.Answers["GET /v1/status"] = []any{protected}
+		n.Answers["PATCH /v1/protections/web1"] = []any{protected.Protections[0].Protection, end}
+		n.Answers["GET /v1/protections/web1"] = []any{apiv1.Guest{ProtectionStatus: idle.Protections[0], AsOf: "1"}}
+		n.Answers["GET /v1/health"] = []any{apiv1.Health{OK: true, Settled: true}}
+		code, out, errOut := n.Hamgr(t, "solo", "web1", "-o", "json", "--url", n.URL, "--", "sh", "-c", "echo data")
+		if code != 0 || out != "data\n" {
+			t.Errorf("got exit code %d and %q, want those of the command", code, out)
+		}
+		if !json.Valid([]byte(errOut)) || strings.Count(errOut, "\n") != 1 || !strings.Contains(errOut, want) {
+			t.Errorf("got %q on standard error, want one line of JSON with %s", errOut, want)
+		}
+	}
+}
+
+// Beside another result, a line of JSON on standard error is an error.
+func TestOtherCommandsReportTheReplicaAsText(t *testing.T) {
+	var errOut strings.Builder
+	j := soloJob{app: &app{&command.App{ErrOut: &errOut, Format: "json"}}}
+	j.reportReplica(commandtest.Protection(core.Protected, 1, nil).Protections[0].Protection)
+	if got, want := errOut.String(), "web1 is protected: h1 -> h2\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
