@@ -47,6 +47,8 @@ func (s *Server) routes() []route {
 		{"GET /v1/left-behind", apiv1.Viewer, answer(s.leftBehind),
 			"[]LeftBehind: List the own images and the snapshots of protected guests, which stay on their hosts. " +
 				"?domain=NAME: Return only those of this guest. ?host=NAME: Return only those on this host."},
+		{"GET /v1/disk-usage", apiv1.Viewer, answer(s.diskUsage),
+			"[]DiskUsage: List the images and copies on all hosts, with the space that they occupy."},
 		{"GET /v1/guests/{domain}/tuning", apiv1.Viewer, answer(s.tuning),
 			"Tuning: List changes that would shorten a guest's checkpoint pauses. ?here: Look only on this host."},
 		{"GET /v1/guests/{domain}/disks", apiv1.Viewer, answer(s.disks),

@@ -62,6 +62,9 @@ type Host struct {
 		[]apiv1.LeftBehind, error,
 	) `route:"GET /v1/agent/left-behind?domain" witness:"allowed"`
 
+	// DiskUsage lists the images and copies of all guests on this host, with their sizes.
+	DiskUsage func(ctx context.Context) ([]apiv1.DiskUsage, error) `route:"GET /v1/agent/disk-usage" witness:"allowed"`
+
 	// ImageInUse reports whether a guest on this host uses an image on a share, also as a backing file. The definition of
 	// the guest with the given UUID counts only while that guest runs.
 	ImageInUse func(ctx context.Context, uuid string, paths []string, inode uint64) (

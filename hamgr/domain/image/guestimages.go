@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -37,6 +38,7 @@ type GuestImages struct {
 	UUID    string
 	Running bool
 	Paths   []string // ordered by target; empty if libvirt has only a standby of the guest
+	Backing []string // the images below those, as far as the definition lists them
 }
 
 // OfGuest returns the writable images of a guest. A set-aside image has its present name. Errors: virt.ErrNoDomain.
@@ -53,7 +55,7 @@ func OfGuest(ctx context.Context, h *virt.Host, name string) (g GuestImages, err
 		if guest == nil || virt.IsStandby(guest) {
 			return nil
 		}
-		g.UUID, images = guest.UUID, writableImages(guest)
+		g.UUID, images, g.Backing = guest.UUID, writableImages(guest), listedBacking(guest)
 		return nil
 	})
 	if err != nil {
@@ -66,6 +68,18 @@ func OfGuest(ctx context.Context, h *virt.Host, name string) (g GuestImages, err
 		g.Paths = append(g.Paths, images[target].Path)
 	}
 	return g, nil
+}
+
+// listedBacking returns the backing images that the XML lists for the writable disks.
+func listedBacking(d *libvirtxml.Domain) (paths []string) {
+	for _, disk := range guestxml.WritableDisks(d) {
+		for below := disk.BackingStore; below != nil && below.Source != nil; below = below.BackingStore {
+			if path := SourceID(below.Source); path != "" {
+				paths = append(paths, path)
+			}
+		}
+	}
+	return paths
 }
 
 // Generation returns the highest generation among the guest's images in disk_dir, or 0 if it has none there.

@@ -18,6 +18,7 @@ func agentRequests(a *agent.Agent) hosts.Host {
 		Sightings:        a.Sightings,
 		UnusedDisks:      a.UnusedDisks,
 		LeftBehind:       a.LeftBehind,
+		DiskUsage:        a.DiskUsage,
 		ImageInUse:       a.ImageInUse,
 		TakenNames:       a.TakenNames,
 		DiskCopies:       a.DiskCopies,

@@ -35,13 +35,14 @@ func showCopies(w io.Writer, copies []apiv1.DiskCopy) {
 			written = c.Written.Local().Format(time.DateTime)
 		}
 		location := cmp.Or(c.Dir, strings.Join(c.Files, ", "), "-")
-		rows = append(rows, []string{c.Host, cmp.Or(string(c.Role), "-"), state, position, written, location})
+		rows = append(rows, []string{c.Host, cmp.Or(string(c.Role), "-"), state, position, written,
+			knownSize(c.Bytes), location})
 		for _, file := range c.InPools {
-			rows = append(rows, []string{"", "", "", "", "", "  " + file})
+			rows = append(rows, []string{"", "", "", "", "", "", "  " + file})
 		}
 	}
 
-	command.Table(w, "HOST\tROLE\tSTATE\tPOSITION\tLAST WRITE\tLOCATION", rows)
+	command.Table(w, "HOST\tROLE\tSTATE\tPOSITION\tLAST WRITE\tSIZE\tLOCATION", rows)
 	for _, c := range copies {
 		if c.Problem != "" {
 			fmt.Fprintf(w, "The copy on %s is %s: %s\n", c.Host, c.State, c.Problem)

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"errors"
 	"fmt"
 	"io"
 
@@ -11,14 +12,14 @@ import (
 )
 
 func (a *app) disks() *cobra.Command {
-	var useNewest, keepOlder bool
+	var useNewest, keepOlder, usage bool
 	var keepHost string
 	var move apiv1.DiskMoveRequest
 	c := &cobra.Command{
 		Use: "disks [guest]", Short: "List the copies of guests' disks, or choose one",
 		Long: `List every copy of a guest's disks with its host and state, the files that it last ran from, and its
 original images. Detached disks and orphaned files stay until you delete them. Without a guest, list what guests have
-left behind on all hosts, and whether you can delete it.
+left behind on all hosts, and whether you can delete it. --usage lists all that guests occupy on each host.
 
 If a guest has run on two hosts, its copies have diverged. --keep chooses one, and leaves the other on disk.
 
@@ -33,16 +34,24 @@ its overlay, --keep-older continues from the image alone, and keeps the overlay.
 original names and formats. It replaces a set-aside image of that name, unless that has snapshots or writes that
 exist nowhere else. With --disk, it also moves your own image, and keeps the original. The guest no longer returns to its
 images on other hosts, which stay until you delete them.`,
-		Example: "  hamgr disks\n  hamgr disks web1 --keep h2\n" +
+		Example: "  hamgr disks\n  hamgr disks --usage\n  hamgr disks web1 --keep h2\n" +
 			"  hamgr disks web1 --merge\n  hamgr disks web1 --move ssd --disk vda --format qcow2",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if cmd.Flags().Changed("keep") || useNewest || keepOlder || move != (apiv1.DiskMoveRequest{}) {
+			switch {
+			case usage && len(args) > 0:
+				return errors.New("--usage takes no guest; hamgr disks GUEST shows the sizes of one guest's copies")
+			case usage:
+				return nil
+			case cmd.Flags().Changed("keep") || useNewest || keepOlder || move != (apiv1.DiskMoveRequest{}):
 				return cobra.ExactArgs(1)(cmd, args)
 			}
 			return cobra.MaximumNArgs(1)(cmd, args)
 		},
 		ValidArgsFunction: a.CompleteOneProtected,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if usage {
+				return a.listUsage(cmd.Context())
+			}
 			if len(args) == 0 {
 				return a.listUnused(cmd.Context())
 			}
@@ -83,8 +92,9 @@ images on other hosts, which stay until you delete them.`,
 	c.Flags().BoolVar(&useNewest, "use-newest", false, "point the guest's definition at its newest disks")
 	c.Flags().BoolVar(&keepOlder, "keep-older", false, "accept the disks that the guest has now as its newest")
 	c.Flags().BoolVar(&move.Merge, "merge", false, "merge the guest's overlays into its own images")
+	c.Flags().BoolVar(&usage, "usage", false, "list the images and copies of all guests on each host, with their sizes")
 	addMoveFlags(c, "move", &move)
-	c.MarkFlagsMutuallyExclusive("keep", "use-newest", "keep-older", "merge", "move")
+	c.MarkFlagsMutuallyExclusive("keep", "use-newest", "keep-older", "merge", "move", "usage")
 	_ = c.RegisterFlagCompletionFunc("keep", a.CompleteNodes)
 	return command.WithYesFlag(c)
 }

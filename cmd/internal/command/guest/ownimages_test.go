@@ -36,11 +36,7 @@ func TestListOfUnusedDisks(t *testing.T) {
 		n := newNode(t)
 		n.Answers["GET /v1/unused-disks"] = []any{c.list}
 		code, out, _ := n.Hamgr(t, "disks")
-		var got string
-		for line := range strings.Lines(out) {
-			got += strings.Join(strings.Fields(line), " ") + "|"
-		}
-		if code != 0 || got != c.want {
+		if got := compactLines(out); code != 0 || got != c.want {
 			t.Errorf("%s: got exit code %d and %q, want %q", name, code, got, c.want)
 		}
 	}

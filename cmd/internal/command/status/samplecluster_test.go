@@ -193,7 +193,7 @@ func (h *sampleHost) Disks(_ context.Context, name string, _ *apiv1.DisksRequest
 func (h *sampleHost) DiskCopies(_ context.Context, name string) (list []apiv1.DiskCopy, _ error) {
 	p := h.state.Protections[name]
 	for _, known := range p.DiskCopies() {
-		c := apiv1.DiskCopy{DiskCopy: known}
+		c := apiv1.DiskCopy{DiskCopy: known, Bytes: 3 << 30}
 		switch {
 		case c.Host != h.name:
 			continue
