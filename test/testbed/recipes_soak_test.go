@@ -136,3 +136,49 @@ hamgr protect web1 --mode restart`)
 		t.Errorf("got the backups and mounts\n%s\nwant\n%s", after, before)
 	}
 }
+
+// TestRecipesChangeAGuest runs the commands of "Add a network card", "Clone a guest" and "Move a guest for good". The
+// guest is away from its image for the first two.
+func TestRecipesChangeAGuest(t *testing.T) {
+	card, clone := recipeScripts(t, "Add a network card", 1), recipeScripts(t, "Clone a guest", 2)
+	move := recipeScripts(t, "Move a guest for good", 1)
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
+	const disk = "/var/lib/libvirt/images/web1.qcow2"
+	must(t, b.Start(t.Context(), "h1", image.Guest{
+		Name: "web1", Bare: true, MemoryMiB: image.EchoMiB, MAC: "52:54:00:78:01:01",
+		Disks: []image.Disk{{File: disk, Format: "qcow2", SizeMiB: 16, Idle: true}},
+	}))
+	wantProtected := func(guest, host string) {
+		t.Helper()
+		await(t, b, guest+" protected on "+host, func(s apiv1.Status, _ *apiv1.ProtectionStatus) bool {
+			p, _ := s.Guest(guest)
+			return p.Phase == core.Protected && p.Primary == host && !p.Moving
+		})
+	}
+	wantCards := func(guest, host string, cards int) {
+		t.Helper()
+		wantProtected(guest, host)
+		onHost(t, b, host, fmt.Sprintf(`set -e; for flag in "" --inactive; do
+[ $(virsh domiflist %s $flag | grep -c br0) = %d ]; done`, guest, cards))
+	}
+	tell(t, b, "h1", "protect", "web1")
+	tell(t, b, "h1", "move", "web1", "h2")
+	wantProtected("web1", "h2")
+
+	t.Log(saidOn(t, b, "h2", strings.ReplaceAll(card[0], "br1", "br0")))
+	wantCards("web1", "h2", 2)
+
+	// The test guest's definition names files of the host, which a restore asks about.
+	t.Log(saidOn(t, b, "h1", strings.ReplaceAll(clone[0], "--name web2", "--name web2 --yes")))
+	onHost(t, b, "h1", "virsh destroy web2")
+	t.Log(saidOn(t, b, "h1", clone[1]))
+	wantCards("web2", "h1", 1)
+
+	t.Log(saidOn(t, b, "h1", move[0]))
+	wantCards("web1", "h3", 2)
+	onHost(t, b, "h3", "virsh domblklist web1 | grep -F "+disk+" && qemu-img info -U "+disk+" | grep 'file format: qcow2'")
+	awaitOn(t, b, "h2", "hamgr disks | grep -E '^web1 +h1 +set-aside .* yes '")
+	tell(t, b, "h2", "balance")
+	wantProtected("web1", "h3")
+	onHost(t, b, "h2", "hamgr disks --usage | grep -E '^h3 +web1 +image +[0-9]+ MiB +"+disk+"'")
+}
