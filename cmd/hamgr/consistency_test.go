@@ -56,7 +56,7 @@ func TestFamiliarVerbs(t *testing.T) {
 		"restart web1":         "did you mean reboot?",
 		"shutdown web1":        "did you mean stop?",
 		"resize web1 vda 10G":  "did you mean grow?",
-		"snapshot web1":        "hamgr backup",
+		"snapshot-list web1":   "did you mean snapshot list?",
 		"edit web1":            "use virsh",
 		"reload":               "did you mean config reload?",
 		"config check":         "hamgr serve --check",

@@ -39,9 +39,9 @@ func (a *Agent) releaseRestrained(ctx context.Context) {
 // releaseRestrainedLimit is how long that waits for libvirt.
 const releaseRestrainedLimit = time.Hour
 
-// isMoving reports whether a move of the guest's disks is running, or their growth while it is off.
+// isMoving reports whether a move of the guest's disks is running, a change of its snapshots, or their growth while it is off.
 func (a *Agent) isMoving(guest string) bool {
-	if growing := a.growingOff.Load(); growing != nil && *growing == guest {
+	if growing := a.growingOff.Load(); growing != nil && *growing == guest || a.snapshots.WithKey(guest) != nil {
 		return true
 	}
 	return slices.ContainsFunc(a.moves.All(), func(job *moveJob) bool {

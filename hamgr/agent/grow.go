@@ -29,7 +29,7 @@ func (a *Agent) Grow(ctx context.Context, name, user string, q apiv1.GrowRequest
 
 	host := a.node.Libvirt
 	info, err := host.Inspect(ctx, name)
-	if err != nil {
+	if err = cmp.Or(a.checkNoSnapshotJob(name), err); err != nil {
 		return g, err
 	}
 	list := image.Disks

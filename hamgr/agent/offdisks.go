@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/takeover"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -84,6 +85,11 @@ func (a *Agent) whileOff(ctx context.Context, name string, work func(context.Con
 		}
 	}
 
+	copyEnded := func() bool { _, running := a.off.progress.Load(name); return !running } // Its QEMU locks the images.
+	if !wait.Within(ctx, settleTimeout, node.Pause, copyEnded) {
+		return refuseOffDisks(name, "try again in a moment", "they are still being copied")
+	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
@@ -105,13 +111,17 @@ func (a *Agent) growOff(ctx context.Context, g apiv1.Growth) error {
 	a.growingOff.Store(&g.Domain)
 	defer a.growingOff.Store(nil)
 	return a.whileOff(ctx, g.Domain, func(ctx context.Context) error {
-		// The replica must not count as complete for a moment, and the change of a network disk leaves no trace here.
-		err := a.proposeAsPrimary(ctx, core.Command{Kind: core.SpareFound, Domain: g.Domain, Spare: &core.Spare{}})
-		if err != nil {
+		if err := a.outdateReplica(ctx, g.Domain); err != nil {
 			return err
 		}
 		return a.offDisks.grow(ctx, a.node.Libvirt, g.Domain, g.Disk, g.NewBytes)
 	})
+}
+
+// outdateReplica precedes a change of a stopped guest's disks. The replica must not count as complete for a moment, and the
+// change of a network disk leaves no trace here.
+func (a *Agent) outdateReplica(ctx context.Context, name string) error {
+	return a.proposeAsPrimary(ctx, core.Command{Kind: core.SpareFound, Domain: name, Spare: &core.Spare{}})
 }
 
 // moveOff is relocate and mergeOnRequest for a guest that is off.

@@ -52,6 +52,10 @@ func (a *Agent) MoveDisks(ctx context.Context, name string, q apiv1.DiskMoveRequ
 			"%s no longer has a record of this move of the disks of %s", a.node.Name, name)
 	}
 
+	if err := a.checkNoSnapshotJob(name); err != nil {
+		return m, err
+	}
+
 	s := a.node.Cluster.State()
 	target := moveTarget{request: q, protection: s.Ended[name].Index}
 	target.request.Dir = filepath.Clean(q.Dir)

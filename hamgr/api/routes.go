@@ -64,6 +64,8 @@ func (s *Server) routes() []route {
 		{"GET /v1/protections/{domain}/failovers", apiv1.Viewer, answer(s.failovers),
 			"[]Failover: List a guest's failovers with their timings. The oldest comes first. The guest need not " +
 				"be protected any more."},
+		{"GET /v1/protections/{domain}/snapshots", apiv1.Viewer, s.afterCatchUp(onGuest(s.protection, s.guestSnapshots)),
+			"GuestSnapshots: List libvirt's snapshots of a guest, on the host that has its own images."},
 		{"GET /v1/nodes/{node}/drain", apiv1.Viewer, answer(s.longPoll(s.drained)),
 			"Drained: Get the progress of a drain. ?until-restart: Also check that the host can be shut down."},
 		{"GET /metrics", apiv1.Viewer, promhttp.HandlerFor(s.Registry, promhttp.HandlerOpts{}),
@@ -124,6 +126,10 @@ func (s *Server) routes() []route {
 			"core.Protection: Cancel a pending stop or reboot. A shutdown that the guest has begun continues."},
 		{"POST /v1/protections/{domain}/grow", apiv1.Operator, s.afterCatchUp(taking(s.grow)),
 			"GrowRequest -> Growth: Enlarge a disk of a guest that is solo."},
+		{"POST /v1/protections/{domain}/snapshots", apiv1.Operator, s.afterCatchUp(onGuest(s.protection, s.changeSnapshot)),
+			"SnapshotChangeRequest -> SnapshotChange: Create a snapshot, revert to one or delete one. Except in a dry run, " +
+				"the guest must be off or solo on the host of its own images. Repeat the request with the ID of the " +
+				"response until it is done."},
 		{"POST /v1/protections/{domain}/console", apiv1.Operator, answer(onGuest(s.runningGuest, s.console)),
 			"ConsoleRequest -> Console: Open or use a guest's serial console or display. Witnesses are refused."},
 		{"POST /v1/protections/{domain}/keep", apiv1.Operator, s.onLeader(onGuest(s.protection, s.keepCopy)),

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -15,11 +14,8 @@ import (
 
 // snapshot starts a snapshot of a guest's replica. The primary coordinates this, because it freezes the guest.
 func (s *Server) snapshot(r *http.Request, q apiv1.SnapshotRequest) (any, error) {
-	if !slices.Contains([]string{"", apiv1.FreezeAuto, apiv1.FreezeOn, apiv1.FreezeOff}, q.Freeze) {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "use auto, on or off", "invalid freeze mode %.80q", q.Freeze)
-	}
-	if most := int(apiv1.MaxFreezeTimeout.Seconds()); q.FreezeTimeoutS < 0 || q.FreezeTimeoutS > most {
-		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the freeze timeout must be between 1 and %d seconds", most)
+	if err := q.Check(); err != nil {
+		return nil, err
 	}
 
 	ctx, cancel := context.WithTimeout(r.Context(), q.Timeout())

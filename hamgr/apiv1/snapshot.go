@@ -2,6 +2,7 @@ package apiv1
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -21,6 +22,17 @@ const (
 
 // ThawTimeout is how long the guest agent may take to thaw, including the guest's hooks.
 const ThawTimeout = 3 * time.Minute
+
+// Check refuses a malformed request.
+func (q SnapshotRequest) Check() error {
+	if !slices.Contains([]string{"", FreezeAuto, FreezeOn, FreezeOff}, q.Freeze) {
+		return Failure(CodeBadRequest, "use auto, on or off", "invalid freeze mode %.80q", q.Freeze)
+	}
+	if most := int(MaxFreezeTimeout.Seconds()); q.FreezeTimeoutS < 0 || q.FreezeTimeoutS > most {
+		return Failure(CodeBadRequest, "", "the freeze timeout must be between 1 and %d seconds", most)
+	}
+	return nil
+}
 
 // FreezeTimeout returns how long the guest agent may take to freeze.
 func (q SnapshotRequest) FreezeTimeout() time.Duration {

@@ -61,3 +61,14 @@ func flag(name string, set bool) string {
 }
 
 func protectionPath(domain string) string { return "/v1/protections/" + url.PathEscape(domain) }
+
+// Snapshots lists libvirt's snapshots of a protected guest.
+func (c *Client) Snapshots(ctx context.Context, domain string) (apiv1.GuestSnapshots, error) {
+	return Get[apiv1.GuestSnapshots](ctx, c, protectionPath(domain)+"/snapshots")
+}
+
+// ChangeSnapshot creates a snapshot, reverts to one or deletes one. Except in a dry run, the guest must be off or solo on
+// the host of its own images. Repeat the call with the ID of the response until it is done.
+func (c *Client) ChangeSnapshot(ctx context.Context, domain string, q apiv1.SnapshotChangeRequest) (apiv1.SnapshotChange, error) {
+	return send[apiv1.SnapshotChange](ctx, c, http.MethodPost, protectionPath(domain)+"/snapshots", q)
+}

@@ -201,5 +201,7 @@ const (
 	GrowRequested   Kind = "grow-requested"
 	ConsoleOpened   Kind = "console-opened"
 
+	SnapshotRequested Kind = "snapshot-requested" // Cause says whether it is created, reverted to or deleted
+
 	AlarmsTold Kind = "alarms-told" // records which alarms the leader has delivered
 )

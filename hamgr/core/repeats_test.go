@@ -35,7 +35,7 @@ func TestRepeatedMoveFailureChangesNothing(t *testing.T) {
 func TestRepeatedCommandsChangeNothing(t *testing.T) {
 	// These are requests instead of reports, so each one is an event.
 	requests := []Kind{
-		Change, WantMode, Move, Seed, CopyChosen, StopRequested, RebootRequested, GrowRequested, ConsoleOpened,
+		Change, WantMode, Move, Seed, CopyChosen, StopRequested, RebootRequested, GrowRequested, ConsoleOpened, SnapshotRequested,
 		Admit, ManagerAdded, ManagerRemoved,
 	}
 	forEachStep(t, func(w *walk, _ State, c Command, err error) {

@@ -144,6 +144,16 @@ type Host struct {
 		apiv1.Growth, error,
 	) `route:"POST /v1/agent/domains/{name}/grow?user" witness:"allowed"`
 
+	// GuestSnapshots lists libvirt's snapshots of a guest on this host.
+	GuestSnapshots func(ctx context.Context, name, uuid string) (
+		apiv1.GuestSnapshots, error,
+	) `route:"GET /v1/agent/domains/{name}/snapshots?uuid" witness:"allowed"`
+
+	// ChangeSnapshot checks, starts or follows a change of a guest's snapshots on this host, on behalf of the given user.
+	ChangeSnapshot func(ctx context.Context, name, user string, q apiv1.SnapshotChangeRequest) (
+		apiv1.SnapshotChange, error,
+	) `route:"POST /v1/agent/domains/{name}/snapshots?user" witness:"allowed"`
+
 	// Console opens or uses the console of a protected guest on this host, on behalf of the given user.
 	Console func(ctx context.Context, name, user string, q apiv1.ConsoleRequest) (
 		apiv1.Console, error,

@@ -70,7 +70,7 @@ var Table = []Difference{
 	}, {
 		Code: "commands", Modes: allModes,
 		Effect: "virsh cannot migrate, save or snapshot the guest, and must not resize its disks or attach devices",
-		Advice: "use hamgr move, hamgr backup, hamgr grow or hamgr solo",
+		Advice: "use hamgr move, hamgr snapshot, hamgr grow or hamgr solo",
 	}, {
 		Code: "list", Modes: allModes,
 		Effect: "libvirt on other hosts can list a paused or stopped copy of the guest, whose title starts with [hamgr",

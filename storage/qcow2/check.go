@@ -316,21 +316,20 @@ func (c *checker) checkL2Entry(entry, subclusters uint64, active bool) error {
 
 // checkSnapshots claims the snapshots, and their table of records of different lengths.
 func (c *checker) checkSnapshots(table uint64, snapshots uint32) error {
-	const fixedPart, maxSnapshots = 40, 1 << 16
 	if snapshots > maxSnapshots {
 		return corrupt("it lists %d snapshots", snapshots)
 	}
 	end := table
 	for range snapshots {
 		start := divideUp(end, 8) * 8
-		s, err := c.read(start, fixedPart)
+		s, err := c.read(start, snapshotFixedPart)
 		if err != nil {
 			return err
 		}
 		if err := c.checkL1(be.Uint64(s), be.Uint32(s[8:]), false); err != nil {
 			return err
 		}
-		end = start + fixedPart + uint64(be.Uint16(s[12:])) + uint64(be.Uint16(s[14:])) + uint64(be.Uint32(s[36:]))
+		end = start + snapshotLength(s)
 	}
 	return c.claim(table, end-table)
 }

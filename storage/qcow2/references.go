@@ -66,6 +66,41 @@ func HasSnapshots(image io.ReaderAt) (bool, error) {
 	return string(b[:len(magic)]) == magic && be.Uint32(b[60:]) > 0, nil
 }
 
+// SnapshotNames returns the names of an image's internal snapshots. It returns none for other formats.
+func SnapshotNames(image io.ReaderAt) (names []string, _ error) {
+	h := make([]byte, oldHeaderSize)
+	if _, err := image.ReadAt(h, 0); err != nil || string(h[:len(magic)]) != magic {
+		return nil, err
+	}
+	count, end := be.Uint32(h[60:]), be.Uint64(h[64:])
+	if count > maxSnapshots {
+		return nil, corrupt("it lists %d snapshots", count)
+	}
+	for total := 0; len(names) < int(count); {
+		start, s := divideUp(end, 8)*8, make([]byte, snapshotFixedPart)
+		if _, err := image.ReadAt(s, int64(start)); err != nil {
+			return nil, err
+		}
+		name := make([]byte, be.Uint16(s[14:]))
+		if total += len(name); total > maxCheckedTable {
+			return nil, corrupt("its table of snapshots is too large")
+		}
+		end = start + snapshotLength(s) // The name is last.
+		if _, err := image.ReadAt(name, int64(end)-int64(len(name))); err != nil {
+			return nil, err
+		}
+		names = append(names, string(name))
+	}
+	return names, nil
+}
+
+// The record of a snapshot has a fixed part, extra data, an ID and a name.
+const snapshotFixedPart, maxSnapshots = 40, 1 << 16
+
+func snapshotLength(fixed []byte) uint64 {
+	return snapshotFixedPart + uint64(be.Uint16(fixed[12:])) + uint64(be.Uint16(fixed[14:])) + uint64(be.Uint32(fixed[36:]))
+}
+
 // RefersToFiles reports whether data is a qcow2 image that would make QEMU open a backing file or an external data
 // file. It accepts any version and cluster size.
 func RefersToFiles(data []byte) bool {

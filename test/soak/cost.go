@@ -54,7 +54,7 @@ var slowTests = map[cost][]string{
 	},
 	slowedDown: {
 		"TestDebianGuest", "TestDebianReturnsInBufferMode", "TestDebianReturnsInRestartMode", "TestPostgresRestarted",
-		"TestSlowedGuest", "TestTunedDebian",
+		"TestDebianIsRevertedWithBIOS", "TestDebianIsRevertedWithUEFI", "TestSlowedGuest", "TestTunedDebian",
 	},
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",

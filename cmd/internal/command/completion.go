@@ -90,6 +90,20 @@ func (a *App) CompleteGuests(cmd *cobra.Command, args []string, _ string) ([]str
 	return complete(cmd, a.AllGuests, guestNames)
 }
 
+// CompleteSnapshots offers a protected guest, and then its snapshots.
+func (a *App) CompleteSnapshots(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
+	if len(args) != 1 {
+		return a.CompleteOneProtected(cmd, args, text)
+	}
+	fetch := func(ctx context.Context) (apiv1.GuestSnapshots, error) { return a.Client().Snapshots(ctx, args[0]) }
+	return complete(cmd, fetch, func(list apiv1.GuestSnapshots) (names []string) {
+		for _, s := range list.Snapshots {
+			names = append(names, s.Name)
+		}
+		return names
+	})
+}
+
 // CompleteMove offers a protected guest, and then the hosts to which it can move.
 func (a *App) CompleteMove(cmd *cobra.Command, args []string, text string) ([]string, cobra.ShellCompDirective) {
 	if len(args) != 1 {

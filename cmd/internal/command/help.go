@@ -15,7 +15,7 @@ import (
 var tasks = []struct{ title, commands string }{
 	{"Getting started", "check cluster join tune protect status"},
 	{"Guests", "start stop reboot console move grow solo apply unprotect"},
-	{"Backups", "backup restore rollback"},
+	{"Snapshots and backups", "snapshot backup restore rollback"},
 	{"Maintenance", "drain undrain balance node config"},
 	{"Diagnosis", "explain events alarm trace dashboard support-bundle"},
 	{"Testing", "rehearse verify chaos"},

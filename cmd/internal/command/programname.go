@@ -16,7 +16,7 @@ func (a *App) ProgramName() string {
 
 // clientCommand matches the mention of a hamgr command that hamgr-client also has.
 var clientCommand = regexp.MustCompile(`\bhamgr (apply|balance|rehearse|protect|unprotect|move|migrate|start|` +
-	`stop|reboot|console|grow|` +
+	`stop|reboot|console|grow|snapshot|` +
 	`failover|drain|undrain|mode|solo|scale|status|list|explain|trace|node|manager|monitor|event|events|alarm|check|` +
 	`tune|disks|verify|dashboard|version)\b`)
 

@@ -39,7 +39,7 @@ func (r *Reconciler) startDiskChecks(ctx context.Context, v view) {
 		repair := p.Primary == r.node.Name && p.Phase != core.Recovering && unfinished && !r.agent.HasReplica(name)
 		restoring := r.awaitsRestore(name, p)
 		check := protocol.ChecksDisks(r.node.Name, name, s, d.UUID, d.Active) && !restoring
-		if !repair && !check {
+		if !repair && !check || r.busy(name) {
 			continue
 		}
 

@@ -25,6 +25,8 @@ func (r *Reconciler) observe(
 ) (skip bool, err error) {
 	own := p.Primary == r.node.Name
 	switch {
+	case own && r.busy(name):
+		return true, nil
 	case own && p.Phase == core.Solo:
 		here.Suspended, err = r.isPaused(ctx, name)
 	case own && p.Phase == core.Lost && !p.Booted:

@@ -26,6 +26,8 @@ type Agent struct {
 	HasJob func(name string) bool
 	// HasReplica reports whether this host is receiving or restoring a replica of the guest.
 	HasReplica func(name string) bool
+	// Busy reports whether a snapshot of the guest is being changed, which may replace its QEMU and its disks. It may be nil.
+	Busy func(name string) bool
 }
 
 // Reconciler makes the domains of this host match the cluster's state.
@@ -152,6 +154,8 @@ func (r *Reconciler) round(ctx context.Context) error {
 func (r *Reconciler) idle(name string) bool {
 	return r.agent.State().Index > 0 && !r.HasLeftover(name) && !r.agent.HasJob(name)
 }
+
+func (r *Reconciler) busy(name string) bool { return r.agent.Busy != nil && r.agent.Busy(name) }
 
 // propose reports whether the cluster has accepted a command. A refusal is no error: it means that the state has
 // changed, and the next round decides again.

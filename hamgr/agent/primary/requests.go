@@ -7,6 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 // This file has the requests that other goroutines make to a Job.
@@ -18,6 +19,15 @@ func (j *Job) Snapshot(ctx context.Context, q apiv1.SnapshotRequest) (apiv1.Snap
 		return apiv1.Snapshot{}, fmt.Errorf("%s currently has no complete replica of its disks", j.domain)
 	}
 	return j.freezer.Snapshot(ctx, *o, q, disks.Flush)
+}
+
+// WhileFrozen calls take while the guest's file systems are frozen, if that is requested and possible.
+func (j *Job) WhileFrozen(ctx context.Context, q apiv1.SnapshotRequest, take func() error) (apiv1.Snapshot, error) {
+	o := j.Order()
+	if o == nil {
+		return apiv1.Snapshot{}, fmt.Errorf("%s is no longer protected", j.domain)
+	}
+	return j.freezer.Around(ctx, *o, q, func(virt.Info, bool) (apiv1.Snapshot, error) { return apiv1.Snapshot{}, take() })
 }
 
 // PowerPressed reports whether the job has tried to pass the stop or reboot request r on to the guest. The error is

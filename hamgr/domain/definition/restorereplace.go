@@ -220,7 +220,7 @@ func (p *RestorePlan) repoint(ctx context.Context, e *etree.Element, point point
 
 func (p *RestorePlan) repointSnapshots(ctx context.Context, point pointer) error {
 	var unknown error
-	err := editSnapshots(ctx, p.host, p.from.Name, func(e *etree.Element) bool {
+	err := EditSnapshots(ctx, p.host, p.from.Name, func(e *etree.Element) bool {
 		changed, err := p.repoint(ctx, e, point)
 		unknown = cmp.Or(unknown, err)
 		return changed

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"slices"
 
 	"github.com/beevik/etree"
@@ -13,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/durable"
 )
 
 // A guest that has moved runs in a QEMU that was started as a standby, with "-incoming defer". libvirt cannot remove that
@@ -43,10 +46,10 @@ func cleanDefinition(ctx context.Context, h *virt.Host, name string) error {
 	return h.Redefine(ctx, name, old, t.String())
 }
 
-// cleanSnapshots removes hamgr's additions from a domain's snapshots. Those of a guest on an overlay also get the name that
+// CleanSnapshots removes hamgr's additions from a domain's snapshots. Those of a guest on an overlay also get the name that
 // the image below it really has, because a revert would stop the guest and then not find that image.
-func cleanSnapshots(ctx context.Context, h *virt.Host, name string) error {
-	return editSnapshots(ctx, h, name, func(snapshot *etree.Element) bool {
+func CleanSnapshots(ctx context.Context, h *virt.Host, name string) error {
+	return EditSnapshots(ctx, h, name, func(snapshot *etree.Element) bool {
 		renamed := image.UseSetAsideNames(h, guestxml.Tree{Element: snapshot.SelectElement("domain").NotNil()})
 		return cleanSnapshot(snapshot) || renamed
 	})
@@ -63,8 +66,8 @@ func cleanSnapshot(snapshot *etree.Element) (changed bool) {
 	return changed
 }
 
-// editSnapshots redefines those snapshots of a domain that edit changes. An error for one does not affect the others.
-func editSnapshots(ctx context.Context, h *virt.Host, name string, edit func(*etree.Element) (changed bool)) error {
+// EditSnapshots redefines those snapshots of a domain that edit changes. An error for one does not affect the others.
+func EditSnapshots(ctx context.Context, h *virt.Host, name string, edit func(*etree.Element) (changed bool)) error {
 	return h.WithDomain(ctx, name, "update the snapshots of", func(d *libvirt.Domain) error {
 		snapshots, err := d.ListAllSnapshots(0)
 		if len(snapshots) > 1 { // A new snapshot must not wait for the others.
@@ -80,6 +83,27 @@ func editSnapshots(ctx context.Context, h *virt.Host, name string, edit func(*et
 		}
 		return err
 	})
+}
+
+// FlushSnapshots makes a domain's snapshots and its definition survive a power cut. libvirt flushes only the files.
+func FlushSnapshots(name string) error {
+	err := virt.FlushDefinitions()
+	for _, dir := range []string{filepath.Join(snapshotDir, name), snapshotDir} {
+		if failure := durable.SyncDir(dir); !errors.Is(failure, fs.ErrNotExist) {
+			err = errors.Join(err, failure)
+		}
+	}
+	return err
+}
+
+// CheckSnapshotSpace must precede a change of a snapshot's metadata. libvirt forgets a snapshot if it cannot write that.
+func CheckSnapshotSpace() error {
+	const reserve = 1 << 20
+	var space unix.Statfs_t
+	if unix.Statfs(snapshotDir, &space) == nil && space.Blocks > 0 && space.Bfree*uint64(space.Bsize) < reserve {
+		return fmt.Errorf("%s is full", snapshotDir)
+	}
+	return nil
 }
 
 // snapshotOwner is the part of libvirt.Domain that editSnapshot uses.
@@ -98,11 +122,8 @@ func editSnapshot(d snapshotOwner, s *libvirt.DomainSnapshot, edit func(*etree.E
 		return err
 	}
 
-	// libvirt forgets a snapshot whose new metadata it cannot write.
-	const reserve = 1 << 20
-	var fs unix.Statfs_t
-	if unix.Statfs(snapshotDir, &fs) == nil && fs.Blocks > 0 && fs.Bfree*uint64(fs.Bsize) < reserve {
-		return fmt.Errorf("%s is full", snapshotDir)
+	if err := CheckSnapshotSpace(); err != nil {
+		return err
 	}
 	// The redefinition would wait for a deletion that is in progress, and then bring the snapshot back.
 	if job, err := d.GetJobInfo(); err == nil && job.Type != libvirt.DOMAIN_JOB_NONE {

@@ -112,7 +112,7 @@ func TestSnapshotOfAnOverlayNamesTheSetAsideImage(t *testing.T) {
 		b.snapshotOf(name, strings.Replace(b.from.XML, "/srv/old.raw'/>", source, 1))
 	}
 
-	check.Must(t, cleanSnapshots(t.Context(), b.host, b.from.Name))
+	check.Must(t, CleanSnapshots(t.Context(), b.host, b.from.Name))
 	if got := b.snapshots(); strings.Count(got, o.Aside+"'") != 1 || strings.Count(got, o.Path+"'") != 1 {
 		t.Errorf("got %s, want the set-aside name below the overlay, and nowhere else", got)
 	}
@@ -187,10 +187,10 @@ func TestSnapshotsStayAsTheyAreOnAFullDisk(t *testing.T) {
 			t.Cleanup(func() { check.Must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 			useSnapshotDir(t, dir)
 			b.snapshotOf("clean", b.from.XML)
-			check.Must(t, cleanSnapshots(t.Context(), b.host, b.from.Name))
+			check.Must(t, CleanSnapshots(t.Context(), b.host, b.from.Name))
 
 			b.snapshotOf("marked", strings.Replace(b.from.XML, "<os>", activeMark+"<os>", 1))
-			err := cleanSnapshots(t.Context(), b.host, b.from.Name)
+			err := CleanSnapshots(t.Context(), b.host, b.from.Name)
 			if got := b.snapshots(); (err != nil) != c.full || strings.Contains(got, "urn:hamgr") != c.full {
 				t.Errorf("got %v and %s, want an error and no change: %t", err, got, c.full)
 			}
@@ -208,7 +208,7 @@ func TestCurrentSnapshotIsEditedFirst(t *testing.T) {
 	useSnapshotDir(t, t.TempDir())
 	d := b.domain()
 	edit := func() (names []string) {
-		check.Must(t, editSnapshots(t.Context(), b.host, b.from.Name, func(s *etree.Element) bool {
+		check.Must(t, EditSnapshots(t.Context(), b.host, b.from.Name, func(s *etree.Element) bool {
 			names = append(names, s.SelectElement("name").Text())
 			return describeSnapshot(s)
 		}))
@@ -238,7 +238,7 @@ func TestEditOfSnapshotsFreesThem(t *testing.T) {
 	h, err := virt.Open(t.Context(), "test:///default")
 	check.Must(t, err)
 	c, err := virt.Query(t.Context(), h, "keep the connection", func(c *libvirt.Connect) (*libvirt.Connect, error) { return c, c.Ref() })
-	check.Must(t, errors.Join(err, editSnapshots(t.Context(), h, b.from.Name, describeSnapshot), h.Close()))
+	check.Must(t, errors.Join(err, EditSnapshots(t.Context(), h, b.from.Name, describeSnapshot), h.Close()))
 	if references, err := c.Close(); references > 0 || err != nil {
 		t.Errorf("got %d references to the connection (%v), want none", references, err)
 	}
@@ -250,7 +250,7 @@ func TestDeletedSnapshotsDoNotComeBack(t *testing.T) {
 	b.snapshotOf("a", b.from.XML)
 	b.snapshotOf("b", b.from.XML)
 	first, second := b.snapshotNamed("a"), b.snapshotNamed("b")
-	check.Must(t, editSnapshots(t.Context(), b.host, b.from.Name, func(*etree.Element) bool {
+	check.Must(t, EditSnapshots(t.Context(), b.host, b.from.Name, func(*etree.Element) bool {
 		return errors.Join(first.Delete(0), second.Delete(0)) == nil
 	}))
 	if got := b.snapshots(); got != "" {
@@ -264,7 +264,7 @@ func TestRefusedSnapshotDoesNotAffectTheOthers(t *testing.T) {
 	b.snapshotOf("a", b.from.XML)
 	b.snapshotOf("b", b.from.XML)
 	var spoil sync.Once
-	err := editSnapshots(t.Context(), b.host, b.from.Name, func(s *etree.Element) bool {
+	err := EditSnapshots(t.Context(), b.host, b.from.Name, func(s *etree.Element) bool {
 		spoil.Do(func() { s.SelectElement("state").SetText("unheard-of") })
 		return describeSnapshot(s)
 	})

@@ -138,7 +138,7 @@ func (c *cleaner) start(ctx context.Context, job cleaning) {
 
 func (c *cleaner) clean(ctx context.Context, job cleaning) error {
 	if job.snapshots {
-		return cleanSnapshots(ctx, c.host, job.domain)
+		return CleanSnapshots(ctx, c.host, job.domain)
 	}
 	if err := c.slots.Acquire(ctx, 1); err != nil {
 		return err

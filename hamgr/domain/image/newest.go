@@ -39,12 +39,12 @@ var ErrNotRecorded = errors.New("record the guest's newest disks")
 // CheckNewest compares the images that a guest runs from, and those in its definition, with the record of its newest
 // images, and updates that record. It reports no disks for a standby. thisHost is the name of this host. With
 // acceptCurrent, the guest's current images become its newest, whatever the record says.
-// Errors: virt.ErrNoDomain, ErrNotRecorded.
+// Errors: virt.ErrNoDomain, ErrNotRecorded, ErrReverting.
 func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, thisHost string,
 	acceptCurrent bool,
 ) (report apiv1.GuestDisks, err error) {
 	if acceptCurrent {
-		if err := prepareRollback(ctx, h, name, last, thisHost); err != nil {
+		if err := prepareRollback(ctx, h, name, last, thisHost); err != nil && !errors.Is(err, ErrReverting) {
 			return report, err
 		}
 	}
@@ -63,6 +63,9 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 		stored, err := loadRecord(recordPath(h, name))
 		if err != nil {
 			return err
+		}
+		if stored.Revert != nil && !acceptCurrent {
+			return stored.Revert.Pending()
 		}
 		if err := stored.resolve(ctx, h); err != nil {
 			return err

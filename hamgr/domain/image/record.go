@@ -44,6 +44,8 @@ type diskRecord struct {
 	Sources map[string]string `json:"sources,omitempty"`
 	// AllKinds is false in the records of releases that ignored network disks.
 	AllKinds bool `json:"all_kinds,omitempty"`
+	// Revert is set while the images may be partly reverted to a snapshot.
+	Revert *Revert `json:"revert,omitempty"`
 }
 
 // mayHaveMissed reports whether the guest may have run from an image without a trace in the record.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -63,4 +65,28 @@ func memoryProgress(dir string) string {
 	}
 	status, _ := os.ReadFile(dir + "/status") // The process may have gone meanwhile.
 	return strings.Join(peakMemory.FindAllString(string(status), -1), " ")
+}
+
+// workPatience is how long WhileWorking waits without a sign of progress. The work on a guest that is off gives none.
+const workPatience = time.Hour
+
+// WhileWorking runs f, for which QEMU or libvirt read or write a guest's memory or disks, and waits for as long as its QEMU
+// does I/O. Other calls do not queue behind f. It runs at most once, and continues after a timeout. Errors: ErrNoDomain.
+func (h *Host) WhileWorking(ctx context.Context, name, op string, f func(*libvirt.Domain) error) error {
+	op += " " + name
+	progress := func() string { return strconv.FormatUint(Transferred(QEMUPID(name)), 10) }
+	return patientCall(ctx, op, workPatience, progress, func() error { return h.pool.useDomain(name, neverRetry, describing(op, f)) })
+}
+
+// storageBytes matches the lines of /proc/PID/io that count what a process has read from storage, and written to it.
+var storageBytes = regexp.MustCompile(`(?m)^(?:read|write)_bytes: (\d+)$`)
+
+// Transferred returns how many bytes a process has read from storage and written to it, or 0 if that is unknown.
+func Transferred(pid int) (total uint64) {
+	counters, _ := os.ReadFile(ProcPath(pid, "io"))
+	for _, match := range storageBytes.FindAllSubmatch(counters, -1) {
+		count, _ := strconv.ParseUint(string(match[1]), 10, 64)
+		total += count
+	}
+	return total
 }

@@ -31,6 +31,6 @@ func RunOf(d *libvirt.Domain, name string) (Run, error) {
 	started := pidFile.ModTime()
 	id := fmt.Sprint(QEMUPID(name), " ", started.UnixNano())
 	return Run{
-		ID: id, Started: started, Migrated: state.migrated(), Reverted: state.reasonName() == "from snapshot",
+		ID: id, Started: started, Migrated: state.migrated(), Reverted: state.reasonName() == ReasonFromSnapshot,
 	}, nil
 }

@@ -107,20 +107,22 @@ const (
 	ReasonMigrated   = "migrated"
 	ReasonSaved      = "saved"
 	reasonFailed     = "failed"
+
+	ReasonFromSnapshot = "from snapshot"
 )
 
 // reasonNames has the names of libvirt's reasons for each state, indexed by their numbers (virDomain*Reason).
 var reasonNames = map[libvirt.DomainState][]string{
 	libvirt.DOMAIN_RUNNING: {
-		"", "booted", "migrated", "restored", "from snapshot", "unpaused", "migration cancelled", "save cancelled",
+		"", "booted", "migrated", "restored", ReasonFromSnapshot, "unpaused", "migration cancelled", "save cancelled",
 		"woken up", "crashed", "post-copy", "post-copy failed",
 	},
 	libvirt.DOMAIN_PAUSED: {
-		"", "by user", "migrating", "saving", "dumping", "disk I/O error", "watchdog", "from snapshot", "shutting down",
+		"", "by user", "migrating", "saving", "dumping", "disk I/O error", "watchdog", ReasonFromSnapshot, "shutting down",
 		"snapshot", "crashed", ReasonStartingUp, "post-copy", "post-copy failed", "libvirt could not resume it",
 	},
 	libvirt.DOMAIN_SHUTOFF: {
-		"", ReasonShutDown, "destroyed", "crashed", ReasonMigrated, ReasonSaved, reasonFailed, "from snapshot",
+		"", ReasonShutDown, "destroyed", "crashed", ReasonMigrated, ReasonSaved, reasonFailed, ReasonFromSnapshot,
 		"its host's libvirt lost it",
 	},
 }

@@ -35,6 +35,8 @@ func agentRequests(a *agent.Agent) hosts.Host {
 		FlushReplica:     a.FlushReplica,
 		Power:            a.Power,
 		Grow:             a.Grow,
+		GuestSnapshots:   a.GuestSnapshots,
+		ChangeSnapshot:   a.ChangeSnapshot,
 		Console:          a.Console,
 		Probe:            a.Probe,
 		Bridges:          a.Bridges,

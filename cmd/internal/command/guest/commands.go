@@ -1,5 +1,5 @@
 // Package guest contains the commands that protect a guest and change its options, disks and definition. Start with
-// protect.go. The files of each other command begin with its name: apply, disk, grow, solo and tune.
+// protect.go. The files of each other command begin with its name: apply, disk, grow, snapshot, solo and tune.
 package guest
 
 import (
@@ -16,6 +16,6 @@ func Commands(shared *command.App) []*cobra.Command {
 	a := &app{shared}
 	return []*cobra.Command{
 		a.protect(), a.unprotect(), a.apply(), a.rehearse(), a.verify(), a.tune(),
-		a.disks(), a.mode(), a.solo(), a.grow(),
+		a.disks(), a.mode(), a.solo(), a.grow(), a.snapshot(),
 	}
 }

@@ -26,6 +26,7 @@ type soloJob struct {
 	ignoreOutdatedDisks bool
 	checkFirst          bool // keep the replica if the guest could not get a new one
 	replicaIsResult     bool // the command prints no other JSON document
+	leavesEarly         bool // the caller waits for the new replica itself
 
 	previousEnd time.Time // the end of a period that somebody else had requested before
 	ownEnd      time.Time // the end of the period that this job requested last, by the cluster's clock
@@ -145,7 +146,7 @@ func (j *soloJob) finish(ctx context.Context) {
 		_, err = j.request(requestCtx, remaining)
 	default:
 		var p core.Protection
-		if p, err = j.endSolo(ctx, j.guest, waitOptions{wait: true, timeout: j.timeout}); err == nil {
+		if p, err = j.endSolo(ctx, j.guest, waitOptions{wait: !j.leavesEarly, timeout: j.timeout}); err == nil && !j.leavesEarly {
 			j.reportReplica(p)
 		}
 	}

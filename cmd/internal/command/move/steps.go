@@ -2,11 +2,17 @@ package move
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // Steps offers the work of hamgr move, stop and start to commands that consist of several steps.
@@ -54,4 +60,56 @@ func (a Steps) runAndProtect(ctx context.Context, guest string, q apiv1.Failover
 		return err
 	}
 	return a.WaitProtected(ctx, guest, limit)
+}
+
+// Visit is a move that another command needs. It keeps the guest's preferred host.
+type Visit struct {
+	Guest, To string
+	Limit     time.Duration
+
+	plans []core.GuestPlan
+}
+
+// PlanVisit prints what the move would do to the guest, or returns why it cannot move. It first waits for a replica that
+// is being made, as just after a failover.
+func (a Steps) PlanVisit(ctx context.Context, v *Visit) error {
+	copying, cancel := a.WithCopyTimeout(ctx, v.Guest, v.Limit, nil)
+	defer cancel()
+	p, err := a.GuestStatus(ctx, v.Guest)
+	if err == nil && !p.Alone.After(time.Now()) {
+		err = a.awaitProtected(copying, v.Guest)
+	}
+	if err != nil {
+		return fmt.Errorf("wait until %s can move: %w", v.Guest, err)
+	}
+
+	if v.plans, err = a.askForPlan(ctx, apiv1.Work{Move: v.Guest, To: v.To}); err != nil {
+		return err
+	}
+	for _, plan := range v.plans {
+		if plan.Stays != "" {
+			return apiv1.Failure(apiv1.CodeRefused, command.SeeExplain(v.Guest), "%s cannot move to %s: %s", v.Guest, v.To, plan.Stays)
+		}
+	}
+	showPlans(a.ErrOut, v.plans)
+	return nil
+}
+
+// Confirm asks the question, unless that is empty, together with any about the move. A reboot or the loss of the replica
+// needs a terminal or --yes, because nobody expects them from the other command.
+func (v Visit) Confirm(cmd *cobra.Command, question string) error {
+	harm := allowance{}.questions(v.plans, core.Harm{Reboot: true, NoReplica: true})
+	if len(harm) == 0 {
+		return confirmHarm(cmd, v.plans, strings.Fields(question), "")
+	}
+	return command.ConfirmOrYes(cmd, "pass --yes to accept that", "%s", strings.TrimSpace(strings.Join(append(harm, question), " ")))
+}
+
+// Visit carries out the planned move, and waits until the guest is off or protected there.
+func (a Steps) Visit(ctx context.Context, v Visit) error {
+	ctx, cancel := a.WithCopyTimeout(ctx, v.Guest, v.Limit, nil)
+	defer cancel()
+	off := slices.ContainsFunc(v.plans, func(p core.GuestPlan) bool { return p.Off })
+	move := core.PlannedMove{Domain: v.Guest, To: v.To, Off: off}
+	return a.moveToPreferred(ctx, move, balanceOptions{consent: allowance{}.consentTo(v.plans)})
 }

@@ -73,6 +73,7 @@ const told = {
   'probe-passed': ['good', (e) => say`The health probe of ${guest(e)} is passing again.`],
   'stop-requested': ['', (e) => say`An operator asked ${guest(e)} to stop.`],
   'grow-requested': ['', (e) => say`An operator asked for a larger disk in ${guest(e)}.`],
+  'snapshot-requested': ['', (e) => say`An operator used a snapshot command on ${guest(e)}.`],
   'reboot-requested': ['', (e) => say`An operator asked ${guest(e)} to reboot.`],
   rebooted: ['good', (e) => say`${guest(e)} has rebooted.`],
   'power-request-abandoned': ['warn', (e) => say`The request to stop or reboot ${guest(e)} was abandoned.`],

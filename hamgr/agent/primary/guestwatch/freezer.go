@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -51,28 +52,12 @@ func NewFreezer(n *node.Node, guest string, epochs func() uint64) *Freezer {
 func (f *Freezer) Snapshot(
 	ctx context.Context, o core.Protection, q apiv1.SnapshotRequest, flush func(context.Context) error,
 ) (apiv1.Snapshot, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-
-	info, err := f.node.Libvirt.Inspect(ctx, f.domain)
-	if err != nil {
-		return apiv1.Snapshot{}, err
-	}
-
 	persistent, err := f.node.Libvirt.PersistentDefinition(ctx, f.domain)
 	if err != nil {
 		return apiv1.Snapshot{}, err
 	}
 
-	attempt := freeze{
-		agent: f.node.Libvirt, guest: f.domain, windows: guestxml.IsWindows(info.Domain),
-		announce: func() error { return f.announceFreeze(ctx, o) }, thawed: f.noteThawed,
-	}
-	if now, _ := runsHere(f.node, f.domain); now.Frozen && !f.thawed {
-		attempt.impossible = errors.New("it has not been thawed yet after an earlier backup")
-	}
-
-	s, err := attempt.around(ctx, q, func(frozen bool) (s apiv1.Snapshot, err error) {
+	s, err := f.Around(ctx, o, q, func(info virt.Info, frozen bool) (s apiv1.Snapshot, err error) {
 		ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 		defer cancel()
 		if frozen {
@@ -90,6 +75,27 @@ func (f *Freezer) Snapshot(
 	})
 	s.PersistentXML = persistent
 	return s, err
+}
+
+// Around calls take while the guest is frozen, if that is requested and possible, and adds to its result whether it was.
+func (f *Freezer) Around(
+	ctx context.Context, o core.Protection, q apiv1.SnapshotRequest, take func(guest virt.Info, frozen bool) (apiv1.Snapshot, error),
+) (apiv1.Snapshot, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	info, err := f.node.Libvirt.Inspect(ctx, f.domain)
+	if err != nil {
+		return apiv1.Snapshot{}, err
+	}
+	attempt := freeze{
+		agent: f.node.Libvirt, guest: f.domain, windows: guestxml.IsWindows(info.Domain),
+		announce: func() error { return f.announceFreeze(ctx, o) }, thawed: f.noteThawed,
+	}
+	if now, _ := runsHere(f.node, f.domain); now.Frozen && !f.thawed {
+		attempt.impossible = errors.New("it has not been thawed yet after an earlier backup")
+	}
+	return attempt.around(ctx, q, func(frozen bool) (apiv1.Snapshot, error) { return take(info, frozen) })
 }
 
 func (f *Freezer) announceFreeze(ctx context.Context, o core.Protection) error {

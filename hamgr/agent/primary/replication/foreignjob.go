@@ -6,6 +6,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/primary/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/snapshot"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -39,6 +40,9 @@ func awaitForeignJob(l *link, cluster Cluster, find func() (string, error)) erro
 
 // foreignJob is diskmirror.ForeignJob for the session's guest, which has no jobs once its QEMU is gone.
 func (l *link) foreignJob() (string, error) {
+	if snapshot.Busy(l.policy.Domain) { // Its command has ended the solo period early.
+		return "the change of a snapshot", nil
+	}
 	if !virt.ProcessAlive(virt.QEMUPID(l.policy.Domain)) {
 		return "", nil
 	}
