@@ -60,7 +60,7 @@ func (c Change) locked(ctx context.Context, work func(virt.Info) error) error {
 		return fmt.Errorf("wait for the change of a snapshot of %s: %w", c.Guest, err)
 	}
 	defer lock.Release(1)
-	guest, err := c.Host.Inspect(ctx, c.Guest)
+	guest, err := inspect(c.Host, ctx, c.Guest)
 	if err != nil {
 		return err
 	}
@@ -86,14 +86,14 @@ func (c Change) call(ctx context.Context, guest virt.Info, op string, f func(*li
 	defer reporter.Wait()
 	reporting, stop := context.WithCancel(ctx)
 	defer stop()
-	before := virt.Transferred(guest.PID)
+	before := transferred(guest.PID)
 	reporter.Go(func() {
 		for wait.Sleep(reporting, progressInterval) == nil {
-			pid := virt.QEMUPID(c.Guest)
+			pid := qemuPID(c.Guest)
 			if pid != guest.PID {
 				before = 0
 			}
-			c.Progress(max(virt.Transferred(pid), before)-before, guest.MemoryBytes)
+			c.Progress(max(transferred(pid), before)-before, guest.MemoryBytes)
 		}
 	})
 	return c.Host.WhileWorking(ctx, c.Guest, op, f)
@@ -112,7 +112,7 @@ func (c Change) callOn(ctx context.Context, guest virt.Info, op string, f func(*
 
 // edit changes the snapshot's metadata durably.
 func (c Change) edit(ctx context.Context, change func(snapshot *etree.Element)) error {
-	err := definition.EditSnapshots(ctx, c.Host, c.Guest, func(e *etree.Element) bool {
+	err := editSnapshots(ctx, c.Host, c.Guest, func(e *etree.Element) bool {
 		isIt := e.SelectElement("name").NotNil().Text() == c.Snapshot.Name
 		if isIt {
 			change(e)
@@ -122,7 +122,7 @@ func (c Change) edit(ctx context.Context, change func(snapshot *etree.Element)) 
 	if err != nil {
 		return err
 	}
-	return definition.FlushSnapshots(c.Guest)
+	return flushSnapshots(c.Guest)
 }
 
 // Create takes the snapshot, and returns it. For an external one of a running guest, it passes the step that needs
@@ -140,11 +140,11 @@ func (c Change) Create(ctx context.Context, whileFrozen func(take func() error) 
 	err = c.locked(ctx, func(guest virt.Info) (err error) {
 		take := func() error {
 			return c.call(ctx, guest, "take a snapshot of", func(d *libvirt.Domain) error {
-				s, err := d.CreateSnapshotXML(text, flags)
+				s, err := createSnapshot(d, text, flags)
 				if err != nil {
 					return err
 				}
-				return errors.Join(s.Free(), definition.FlushSnapshots(c.Guest))
+				return errors.Join(s.Free(), flushSnapshots(c.Guest))
 			})
 		}
 		if c.Snapshot.External && !guest.IsOff() {
@@ -180,12 +180,12 @@ func (c Change) accept(ctx context.Context, guest virt.Info) error {
 func (c Change) hideOverlays(ctx context.Context) error {
 	tops, err := c.definedImages(ctx)
 	for _, top := range tops {
-		below, unread := image.BackingFiles(ctx, top)
+		below, unread := backingFiles(ctx, top)
 		if err = errors.Join(err, unread); len(below) == 0 {
 			continue
 		}
-		overlay, overlayErr := image.Stat(ctx, top)
-		base, baseErr := image.Stat(ctx, below[0])
+		overlay, overlayErr := stat(ctx, top)
+		base, baseErr := stat(ctx, below[0])
 		if err = errors.Join(err, overlayErr, baseErr); overlayErr == nil && baseErr == nil {
 			mode := overlay.Mode().Perm() & (base.Mode().Perm() | 0o600)
 			err = errors.Join(err, asuser.OrOwner(top, func() error { return os.Chmod(top, mode) }))
@@ -196,7 +196,7 @@ func (c Change) hideOverlays(ctx context.Context) error {
 
 // definedImages returns the paths of the images that the guest runs from or would start from, by target.
 func (c Change) definedImages(ctx context.Context) (map[string]string, error) {
-	guest, err := c.Host.Inspect(ctx, c.Guest)
+	guest, err := inspect(c.Host, ctx, c.Guest)
 	if err != nil {
 		return nil, err
 	}
@@ -226,10 +226,10 @@ func (c Change) Delete(ctx context.Context) error {
 
 func (c Change) remove(ctx context.Context, guest virt.Info, flags libvirt.DomainSnapshotDeleteFlags) error {
 	return c.callOn(ctx, guest, "delete a snapshot of", func(s *libvirt.DomainSnapshot) error {
-		if err := s.Delete(flags); err != nil {
+		if err := deleteSnapshot(s, flags); err != nil {
 			return err
 		}
-		return definition.FlushSnapshots(c.Guest)
+		return flushSnapshots(c.Guest)
 	})
 }
 
@@ -249,7 +249,7 @@ func (c Change) mergeChild(ctx context.Context, guest virt.Info, s stored) error
 	}
 	written := func() (last time.Time, err error) {
 		for _, base := range bases {
-			info, err := image.Stat(ctx, base)
+			info, err := stat(ctx, base)
 			if err != nil {
 				return last, err
 			}
@@ -262,7 +262,7 @@ func (c Change) mergeChild(ctx context.Context, guest virt.Info, s stored) error
 	before, err := written()
 	for _, base := range bases {
 		if err == nil && !guest.IsOff() {
-			err = image.AllowMerge(ctx, c.UUID, base)
+			err = allowMerge(ctx, c.UUID, base)
 		}
 	}
 	if err == nil {
@@ -280,9 +280,6 @@ func (c Change) mergeChild(ctx context.Context, guest virt.Info, s stored) error
 	}
 	return failure
 }
-
-// mergeDown is replaced by tests, which have no QEMU.
-var mergeDown = image.MergeDown
 
 // mergePresent merges the guest's present images into those of s, and deletes them.
 func (c Change) mergePresent(ctx context.Context, guest virt.Info, s stored) error {
@@ -324,7 +321,7 @@ func (c Change) planMerges(ctx context.Context, s stored) (merges map[string]str
 			obsolete = append(obsolete, image.SourceName(disk.Source))
 			continue
 		}
-		below, err := image.BackingFiles(ctx, top)
+		below, err := backingFiles(ctx, top)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -340,11 +337,8 @@ func (c Change) planMerges(ctx context.Context, s stored) (merges map[string]str
 	return merges, obsolete, nil
 }
 
-// cancelMergeDown is replaced by tests too.
-var cancelMergeDown = image.CancelMergeDown
-
 func cancelMerges(ctx context.Context, h *virt.Host, name string) error {
-	guest, err := h.Inspect(ctx, name)
+	guest, err := inspect(h, ctx, name)
 	if err != nil {
 		return err
 	}

@@ -271,7 +271,7 @@ func (p *planner) whyNotImage(ctx context.Context, s stored, path string) (strin
 	if isOwn && !o.Retired { // It gets its name back with the guest.
 		path = o.Location()
 	}
-	below, err := image.BackingFiles(ctx, path)
+	below, err := backingFiles(ctx, path)
 	if err != nil {
 		return "", err
 	}
@@ -286,7 +286,7 @@ func (p *planner) whyNotImage(ctx context.Context, s stored, path string) (strin
 		return path + " does not contain it", err
 	}
 	for _, d := range p.disks {
-		if below, err := image.BackingFiles(ctx, d.path); err != nil || slices.Contains(below, path) {
+		if below, err := backingFiles(ctx, d.path); err != nil || slices.Contains(below, path) {
 			return "that would damage the later external snapshots, which lie on " + path, err
 		}
 	}
@@ -299,7 +299,7 @@ func whyMissing(ctx context.Context, paths ...string) (string, error) {
 		if !filepath.IsAbs(path) {
 			continue
 		}
-		switch _, err := image.Stat(ctx, path); {
+		switch _, err := stat(ctx, path); {
 		case errors.Is(err, fs.ErrNotExist):
 			return path + " does not exist", nil
 		case err != nil:

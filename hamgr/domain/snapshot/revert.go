@@ -35,7 +35,7 @@ const revertLimit = time.Hour
 // says why it could not continue. After an error, the guest has its present state, or the note that makes Settle go on.
 func (c Change) Revert(ctx context.Context) (lostMemory, err error) {
 	err = c.locked(ctx, func(before virt.Info) error {
-		if err := cmp.Or(definition.CheckSnapshotSpace(), definition.CleanSnapshots(ctx, c.Host, c.Guest)); err != nil {
+		if err := cmp.Or(checkSpace(), definition.CleanSnapshots(ctx, c.Host, c.Guest)); err != nil {
 			return err
 		}
 		s, _, err := c.read(ctx)
@@ -68,7 +68,7 @@ func (c Change) Revert(ctx context.Context) (lostMemory, err error) {
 // revertInLibvirt leaves the guest paused or off.
 func (c Change) revertInLibvirt(ctx context.Context, guest virt.Info, s stored) error {
 	revert := func(flags libvirt.DomainSnapshotRevertFlags) error {
-		return c.callOn(ctx, guest, "revert", func(s *libvirt.DomainSnapshot) error { return s.RevertToSnapshot(flags) })
+		return c.callOn(ctx, guest, "revert", func(s *libvirt.DomainSnapshot) error { return revertSnapshot(s, flags) })
 	}
 	switch {
 	case s.Memory:
@@ -123,7 +123,7 @@ func (c Change) withoutMedia(ctx context.Context, s stored, revert func() error)
 // afterFailure brings the guest to one of the two states after libvirt has failed. It returns no error if that is the
 // snapshot. previous is the guest's definition before the revert.
 func (c Change) afterFailure(ctx context.Context, before virt.Info, s stored, previous string, failure error) (lostMemory, _ error) {
-	now, err := c.Host.Inspect(ctx, c.Guest)
+	now, err := inspect(c.Host, ctx, c.Guest)
 	if err != nil {
 		return nil, errors.Join(failure, err)
 	}
@@ -148,7 +148,7 @@ func (c Change) afterFailure(ctx context.Context, before virt.Info, s stored, pr
 	if intact, err := c.hasItsImages(ctx, before.Domain); !intact {
 		return nil, errors.Join(failure, err)
 	}
-	if err := c.Host.Define(ctx, previous); err != nil {
+	if err := define(c.Host, ctx, previous); err != nil {
 		return nil, errors.Join(failure, err)
 	}
 	return nil, errors.Join(unchanged, c.end(ctx))
@@ -156,7 +156,7 @@ func (c Change) afterFailure(ctx context.Context, before virt.Info, s stored, pr
 
 // dropPaused ends a QEMU that a revert has started, and that has not run the guest.
 func (c Change) dropPaused(ctx context.Context) error {
-	return c.Host.DestroyIf(ctx, c.Guest, func(d *libvirt.Domain) (bool, error) {
+	return destroyIf(c.Host, ctx, c.Guest, func(d *libvirt.Domain) (bool, error) {
 		state, _, err := d.GetState()
 		return state == libvirt.DOMAIN_PAUSED, err
 	})
@@ -175,11 +175,11 @@ func (c Change) hasItsImages(ctx context.Context, d *libvirtxml.Domain) (bool, e
 // revertDisks applies an internal snapshot without its memory, which libvirt cannot do. The guest must be off.
 func (c Change) revertDisks(ctx context.Context, s stored) error {
 	err := c.Host.WithDomain(ctx, c.Guest, "select the snapshot of", func(d *libvirt.Domain) error {
-		if err := definition.CheckSnapshotSpace(); err != nil {
+		if err := checkSpace(); err != nil {
 			return err
 		}
 		const flags = libvirt.DOMAIN_SNAPSHOT_CREATE_REDEFINE | libvirt.DOMAIN_SNAPSHOT_CREATE_CURRENT
-		current, err := d.CreateSnapshotXML(s.tree.String(), flags) // This waits for a revert that is still running.
+		current, err := createSnapshot(d, s.tree.String(), flags) // This waits for a revert that is still running.
 		if err != nil {
 			return err
 		}
@@ -205,19 +205,19 @@ func (c Change) revertDisks(ctx context.Context, s stored) error {
 			return fmt.Errorf("revert %s: %w: %s", path, err, bytes.TrimSpace(output))
 		}
 	}
-	return c.Host.Define(ctx, s.definition(c.Guest).String())
+	return define(c.Host, ctx, s.definition(c.Guest).String())
 }
 
 // end removes the note, and resumes a guest that the revert has left paused.
 func (c Change) end(ctx context.Context) error {
-	guest, err := c.Host.Inspect(ctx, c.Guest)
+	guest, err := inspect(c.Host, ctx, c.Guest)
 	if err != nil {
 		return err
 	}
 	if guest.IsOff() { // libvirt renews it only when it starts the guest itself.
 		err = image.RenewGenerationID(ctx, c.Host, c.Guest)
 	}
-	if err = errors.Join(err, definition.FlushSnapshots(c.Guest)); err != nil {
+	if err = errors.Join(err, flushSnapshots(c.Guest)); err != nil {
 		return err
 	}
 	if err := c.accept(ctx, guest); err != nil || !guest.Paused() || guest.Reason != virt.ReasonFromSnapshot {
@@ -257,7 +257,7 @@ func Settle(ctx context.Context, h *virt.Host, name string) (note *image.Revert,
 // checkIdle returns an error while libvirt is still reverting the guest.
 func (c Change) checkIdle(ctx context.Context) error {
 	return c.Host.WithDomain(ctx, c.Guest, "inspect", func(d *libvirt.Domain) error {
-		job, err := d.GetJobInfo()
+		job, err := jobOf(d)
 		if err == nil && job.Type != libvirt.DOMAIN_JOB_NONE {
 			return errors.New("libvirt is still working on it")
 		}
@@ -284,7 +284,7 @@ func (c *Change) repeat(ctx context.Context, guest virt.Info, note image.Revert)
 	}
 	mayHaveRun := note.Start && guest.Reason == virt.ReasonShutDown
 	for _, path := range paths {
-		info, err := image.Stat(ctx, path)
+		info, err := stat(ctx, path)
 		if err != nil {
 			return err
 		}

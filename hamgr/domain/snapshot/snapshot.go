@@ -78,7 +78,7 @@ func readAll(ctx context.Context, h *virt.Host, name, uuid string) ([]stored, er
 }
 
 func readOne(handle *libvirt.DomainSnapshot) (stored, error) {
-	text, err := handle.GetXMLDesc(libvirt.DOMAIN_SNAPSHOT_XML_SECURE)
+	text, err := snapshotXML(handle, libvirt.DOMAIN_SNAPSHOT_XML_SECURE)
 	if err != nil {
 		return stored{}, err
 	}
@@ -129,8 +129,8 @@ func (s stored) images(ctx context.Context, h *virt.Host) (map[string]string, er
 	return imagesOf(ctx, h, cmp.Or(s.xml.Domain, &libvirtxml.Domain{}))
 }
 
-// imagesOf returns the paths of a domain's writable disks, by target. That of a network disk is empty.
-func imagesOf(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (map[string]string, error) {
+// imagesOf returns the paths of a domain's writable disks, by target. That of a network disk is empty. Tests replace it.
+var imagesOf = func(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) (map[string]string, error) {
 	d, err := image.Resolved(ctx, h, d)
 	paths := map[string]string{}
 	for _, disk := range guestxml.WritableDisks(d) {
