@@ -33,6 +33,16 @@ const (
 
 type snapshotJob = jobs.Job[apiv1.SnapshotChange]
 
+// snapshotChanger is the interface of snapshot.Change.
+type snapshotChanger interface {
+	Create(ctx context.Context, whileFrozen func(take func() error) error) (apiv1.GuestSnapshot, error)
+	Revert(ctx context.Context) (lostMemory, err error)
+	Delete(ctx context.Context) error
+}
+
+// changerOf is replaced by tests, which have no QEMU.
+var changerOf = func(c snapshot.Change) snapshotChanger { return c }
+
 // GuestSnapshots lists libvirt's snapshots of a guest on this host.
 func (a *Agent) GuestSnapshots(ctx context.Context, name, uuid string) (list apiv1.GuestSnapshots, err error) {
 	if err := a.up(ctx); err != nil {
@@ -160,12 +170,12 @@ func (a *Agent) planSnapshot(ctx context.Context, p core.Protection, q apiv1.Sna
 
 func (a *Agent) runSnapshot(ctx context.Context, job *snapshotJob, p core.Protection, freeze apiv1.SnapshotRequest) (err error) {
 	state := job.State()
-	change := snapshot.Change{
+	change := changerOf(snapshot.Change{
 		Host: a.node.Libvirt, Guest: p.Domain, UUID: p.UUID, Snapshot: state.Snapshot,
 		Progress: func(done, total uint64) {
 			job.Update(func(c *apiv1.SnapshotChange) { c.Bytes, c.Total = done, total })
 		},
-	}
+	})
 	work := map[string]func() error{
 		apiv1.SnapshotDelete: func() error { return change.Delete(ctx) },
 		apiv1.SnapshotCreate: func() error {

@@ -119,6 +119,9 @@ func AllowMerge(ctx context.Context, uuid, base string) error {
 	return allowWritesInAppArmor(ctx, uuid, base)
 }
 
+// runMergeDown is replaced by tests, whose stand-ins have no block jobs.
+var runMergeDown = runOrGiveUp
+
 // MergeDown merges the top image of a disk into the file below it, and switches the guest to that file. The guest may be
 // off. libvirt can do the same, but without the precautions of package blockjob.
 func MergeDown(ctx context.Context, h *virt.Host, guest virt.Info, target, top string, progress func(done, total uint64)) error {
@@ -133,7 +136,7 @@ func MergeDown(ctx context.Context, h *virt.Host, guest virt.Info, target, top s
 		if err := allowWritesInAppArmor(ctx, uuid, base.Path); err != nil {
 			return err
 		}
-		return runOrGiveUp(ctx, h, name, job)
+		return runMergeDown(ctx, h, name, job)
 	}
 
 	if guest.IsOff() {
