@@ -105,6 +105,21 @@ func TestRecords(t *testing.T) {
 	}
 }
 
+func TestRecordsOfUnequalDisks(t *testing.T) {
+	ahead, behind := newDisk(t), newDisk(t)
+	var state DiskState
+	first := withDisk(t, ahead)
+	get(t, first, "/disk/record?n=1", &state)
+	first.Close()
+
+	s, err := Start(Config{Listen: "127.0.0.1:0", HTTP: "127.0.0.1:0", Disks: []string{ahead, behind}})
+	must(t, err)
+	defer s.Close()
+	if get(t, s, "/disk/records", &state); state.Records != 0 || state.MostRecords != 1 {
+		t.Errorf("got %d to %d records, want 0 to 1", state.Records, state.MostRecords)
+	}
+}
+
 func TestNoDisk(t *testing.T) {
 	s := start(t)
 	var state DiskState

@@ -45,6 +45,8 @@ type DiskState struct {
 	Sync      Latency `json:"sync"`
 	Records   int     `json:"records"` // on each disk, by /disk/records only
 	Boot      string  `json:"boot"`    // another one each time that the guest boots
+
+	MostRecords int `json:"most_records"` // on any disk, by /disk/records only
 }
 
 // Latency of the last requests of a kind, in milliseconds.
@@ -239,9 +241,9 @@ func (d *disks) record(q url.Values) (any, error) {
 	return d.state(), nil
 }
 
-// records says how many records each disk has at least.
+// records says how many records each disk has at least, and at most.
 func (d *disks) records(url.Values) (any, error) {
-	least := -1
+	least, most := -1, 0
 	for _, one := range d.list {
 		n, err := one.records()
 		if err != nil {
@@ -250,8 +252,9 @@ func (d *disks) records(url.Values) (any, error) {
 		if least < 0 || n < least {
 			least = n
 		}
+		most = max(most, n)
 	}
 	s := d.state()
-	s.Records = max(least, 0)
+	s.Records, s.MostRecords = max(least, 0), most
 	return s, nil
 }
