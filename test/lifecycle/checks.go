@@ -26,6 +26,7 @@ func (c *cluster) check(ctx context.Context) error {
 			}
 			return errors.Join(c.eachGuest(ctx, c.checkCopies), c.eachGuest(ctx, c.checkDefinition),
 				c.eachGuest(ctx, c.checkDefinedDisks), c.eachGuest(ctx, c.checkOwnImages), c.checkKeptDisks(ctx),
+				c.eachGuest(ctx, c.checkSnapshots),
 				inParallel(c.bed.Nodes(), func(host string) error { return c.checkHost(ctx, host) }))
 		}),
 		c.checkImages(ctx),
@@ -121,16 +122,21 @@ func (c *cluster) checkDefinition(ctx context.Context, g *guest) error {
 	return err
 }
 
+// readDisks has the guest check its disks, and count their records.
+func (c *cluster) readDisks(ctx context.Context, g *guest) (state server.DiskState, err error) {
+	err = inOrder(
+		func() error { return c.load(ctx, g) },
+		func() error { return c.ask(ctx, g, "/disk/check", &state) },
+		func() error { return c.ask(ctx, g, "/disk/records", &state) },
+	)
+	return state, err
+}
+
 // checkData compares the guest's disks, memory and UEFI variables with the model.
 func (c *cluster) checkData(ctx context.Context, g *guest) error {
-	var state server.DiskState
-	if err := c.load(ctx, g); err != nil {
+	state, err := c.readDisks(ctx, g)
+	if err != nil {
 		return err
-	}
-	for _, path := range []string{"/disk/check", "/disk/records"} {
-		if err := c.ask(ctx, g, path, &state); err != nil {
-			return err
-		}
 	}
 	if err := c.checkLabels(ctx, g, state.Boot != g.lastBoot); err != nil {
 		return err
@@ -142,7 +148,7 @@ func (c *cluster) checkData(ctx context.Context, g *guest) error {
 		return err
 	}
 	var value string
-	err := c.ask(ctx, g, counterVariable, &value)
+	err = c.ask(ctx, g, counterVariable, &value)
 	if want := counterValue(g.records); err == nil && value != want && value != counterValue(newest) {
 		return fmt.Errorf("its UEFI variable is %s, want %s", value, want)
 	}

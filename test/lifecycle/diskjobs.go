@@ -66,6 +66,20 @@ func (c *cluster) detach(ctx context.Context, g *guest, scope string) error {
 	)
 }
 
+// detachAll detaches all data disks, from the running guest and from its definition.
+func (c *cluster) detachAll(ctx context.Context, g *guest) error {
+	for len(g.data.list) > 0 {
+		d := &g.data.list[0]
+		if err := c.detachDisk(ctx, g, d, d.live, d.next); err != nil {
+			return err
+		}
+		if err := c.settle(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (c *cluster) detachDisk(ctx context.Context, g *guest, d *dataDisk, live, next bool) error {
 	scope, command := "both", "detach-disk "+g.name+" "+d.target
 	switch {

@@ -29,12 +29,13 @@ type guest struct {
 	backups  []backup
 	data     dataDisks
 
+	snapshots  snapshotTree
 	copies     copyHistory
 	userImages map[string][]string  // by host; hamgr must never delete them
 	hangUp     func() client.Result // ends the client's connection; nil if there is none
 }
 
-// content is what a backup captures.
+// content is what a backup or a snapshot captures.
 type content struct {
 	records int // acknowledged as written to all disks
 	size    int // of vda, in MiB

@@ -12,7 +12,7 @@
 //
 //	sequences   run.go, sequence.go, recovery.go
 //	the lab     setup.go, create.go, hardware.go, commands.go
-//	the model   cluster.go, guest.go, datadisks.go, copies.go, ownimages.go
+//	the model   cluster.go, guest.go, datadisks.go, copies.go, ownimages.go, snapshots.go
 //	procedures  *jobs.go, membership.go, downgrade.go
 //	checks      *checks.go, placement.go, plans.go, pools.go, finish.go
 package main

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
@@ -63,22 +64,29 @@ func (c *cluster) checkOwnImages(ctx context.Context, g *guest) error {
 	return err
 }
 
-// definedFiles returns the files of the disks that a guest was created with, by target. It omits block devices.
-func (c *cluster) definedFiles(ctx context.Context, g *guest) (map[string]string, error) {
+// definedDisks returns the disks that a guest was created with, from the definition for its next start.
+func (c *cluster) definedDisks(ctx context.Context, g *guest) ([]libvirtxml.DomainDisk, error) {
 	text, err := c.output(ctx, g.host, "virsh dumpxml --inactive "+g.name)
 	var domain libvirtxml.Domain
 	if err := errors.Join(err, domain.Unmarshal(text)); err != nil {
 		return nil, err
 	}
+	return slices.DeleteFunc(domain.Devices.Disks, func(disk libvirtxml.DomainDisk) bool {
+		return disk.Source == nil || strings.HasPrefix(disk.Serial, g.name+"-d") // The latter is a data disk.
+	}), nil
+}
+
+// definedFiles returns the files of those disks, by target. It omits block devices.
+func (c *cluster) definedFiles(ctx context.Context, g *guest) (map[string]string, error) {
+	disks, err := c.definedDisks(ctx, g)
 	paths := map[string]string{}
-	for _, disk := range domain.Devices.Disks {
+	for _, disk := range disks {
 		switch source := disk.Source; {
-		case source == nil, strings.HasPrefix(disk.Serial, g.name+"-d"): // The latter is a data disk.
 		case source.File != nil:
 			paths[disk.Target.Dev] = source.File.File
 		case source.Volume != nil:
 			paths[disk.Target.Dev] = filepath.Join(testbed.PoolDir(source.Volume.Pool), source.Volume.Volume)
 		}
 	}
-	return paths, nil
+	return paths, err
 }

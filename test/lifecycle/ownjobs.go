@@ -115,12 +115,7 @@ func (c *cluster) cutDuring(
 ) error {
 	other := c.hostOf(g, "other")
 	before, err := query[apiv1.Status](ctx, c, other, "status")
-	for _, neighbour := range c.guests {
-		if neighbour != g {
-			err = errors.Join(err, c.predict(ctx, neighbour, own.host))
-			neighbour.nextBackup = "" // The host returns before the guests have new replicas.
-		}
-	}
+	err = errors.Join(err, c.predictNeighbours(ctx, g, own.host))
 	daemon, unknown := c.daemonOf(own.host)
 	if err := errors.Join(err, unknown); err != nil {
 		return err

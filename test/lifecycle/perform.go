@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/hamgr/hamgr/test/internal/secondcopy"
 	"github.com/hamgr/hamgr/test/lab"
@@ -13,6 +14,14 @@ func (c *cluster) perform(ctx context.Context, s step) error {
 	// A step may sync and refill the guest several times.
 	ctx, cancel := context.WithTimeout(ctx, stepLimit+4*c.large.Allowance())
 	defer cancel()
+	for i, g := range c.guests {
+		if len(g.snapshots.list) == 0 || !s.endsSnapshotsOf(i) {
+			continue
+		}
+		if err := inOrder(func() error { return c.discardSnapshots(ctx, g) }, func() error { return c.check(ctx) }); err != nil {
+			return fmt.Errorf("delete the snapshots of %s first: %w", g.name, err)
+		}
+	}
 	if err := c.eachGuest(ctx, c.write); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -47,6 +48,17 @@ func (c *cluster) planMove(ctx context.Context, g *guest) error {
 		return fmt.Errorf("got the plans %+v, want one", plans)
 	}
 	return cmp.Or(err, c.expectPlans(plans))
+}
+
+// predictNeighbours is predict for all guests but g, and for a host that returns before they have new replicas.
+func (c *cluster) predictNeighbours(ctx context.Context, g *guest, host string) (err error) {
+	for _, neighbour := range c.guests {
+		if neighbour != g {
+			err = errors.Join(err, c.predict(ctx, neighbour, host))
+			neighbour.nextBackup = ""
+		}
+	}
+	return err
 }
 
 // predict updates the model for the failure of a host, and fails if hamgr explain disagrees with it.

@@ -23,7 +23,11 @@ func (c *cluster) resetModel(ctx context.Context) error {
 	if err := c.settle(ctx); err != nil {
 		return err
 	}
-	return errors.Join(c.eachGuest(ctx, c.checkData), ctx.Err())
+	err := c.eachGuest(ctx, c.checkData)
+	for _, g := range c.guests {
+		err = errors.Join(err, c.discardSnapshots(ctx, g))
+	}
+	return errors.Join(err, ctx.Err())
 }
 
 // revive waits until a guest is protected, and starts it if it is off or lost.
@@ -44,6 +48,6 @@ func (c *cluster) revive(ctx context.Context, g *guest) error {
 func (c *cluster) recordState(ctx context.Context) {
 	_ = c.sh(ctx, c.anyHost(), "set +e; hamgr status; hamgr node list; hamgr alarm list; hamgr events | tail -n 30")
 	for _, g := range c.guests {
-		_ = c.sh(ctx, c.anyHost(), "hamgr disks %s", g.name)
+		_ = c.sh(ctx, c.anyHost(), "set +e; hamgr disks %s; hamgr snapshot list %[1]s", g.name)
 	}
 }

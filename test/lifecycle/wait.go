@@ -28,3 +28,20 @@ func (c *cluster) soon(ctx context.Context, what string, happened func() bool) e
 	}
 	return nil
 }
+
+// keepChecking repeats a check in the background until it fails, or until end is called, which returns its error.
+func keepChecking(ctx context.Context, check func() error) (end func() error) {
+	ctx, cancel := context.WithCancel(ctx)
+	result := make(chan error, 1)
+	go func() {
+		err := check()
+		for err == nil && wait.Sleep(ctx, 200*time.Millisecond) == nil {
+			err = check()
+		}
+		result <- err
+	}()
+	return func() error {
+		cancel()
+		return <-result
+	}
+}
