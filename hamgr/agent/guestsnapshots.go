@@ -76,7 +76,7 @@ func (a *Agent) ChangeSnapshot(ctx context.Context, name, user string, q apiv1.S
 	if err != nil {
 		return c, err
 	}
-	repeats := unfinished != nil && q.Action == apiv1.SnapshotRevert // Its disks would fail every other check.
+	repeats := unfinished != nil && !unfinished.Done && q.Action == apiv1.SnapshotRevert // Its disks would fail every other check.
 	if !q.DryRun && !repeats {
 		if err := a.mergeForSnapshot(ctx, &c); c.Merging || err != nil {
 			return c, err

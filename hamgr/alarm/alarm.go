@@ -324,7 +324,7 @@ var forms = map[core.Kind]form{
 // generation and cause there is.
 func From(e core.Event) (a Alarm, ok bool) {
 	f, ok := forms[e.Kind]
-	if !ok || e.Kind == core.Unprotect && !e.GuestEnded || e.Kind == core.HostReported && e.Node == "" {
+	if !ok || e.Reverts || e.Kind == core.Unprotect && !e.GuestEnded || e.Kind == core.HostReported && e.Node == "" {
 		return Alarm{}, false
 	}
 	if e.HostDown {

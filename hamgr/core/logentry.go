@@ -88,6 +88,8 @@ type Command struct {
 	Power *Power `json:"power,omitempty"` // StopRequested, RebootRequested, Rebooted, PowerAbandoned
 	// KeepsReboot, for ShutDown, means that the guest has powered itself off during a requested reboot.
 	KeepsReboot bool `json:"keeps_reboot,omitempty"`
+	// Reverts, for ShutDown, means that hamgr snapshot revert has stopped the guest, and runs it again.
+	Reverts bool `json:"reverts,omitempty"`
 
 	// Once makes Apply ignore a repetition of this report; see repeats.go.
 	Once bool `json:"once,omitempty"`

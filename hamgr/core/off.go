@@ -42,7 +42,7 @@ func shutDown(s State, p *Protection, c Command) (Event, error) {
 	p.WasOff = true
 	p.OutputFenced, p.Suspended = false, false
 	p.ProbeFailed = ""
-	return Event{Node: p.Primary}, nil
+	return Event{Node: p.Primary, Reverts: c.Reverts}, nil
 }
 
 // noteFinalWrites records whether the replica of a guest that is off has all its writes. That stops being true if

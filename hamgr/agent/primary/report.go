@@ -59,6 +59,9 @@ func (r *reporter) withShutdownCause(c core.Command) core.Command {
 	s, history := r.node.Cluster.State(), r.events.History()
 	power := s.Protections[c.Domain].Power
 	c.KeepsReboot = power.Pending() && power.Reboot && history.PoweredOff()
+	if revert, _ := image.PendingRevert(r.node.Libvirt, c.Domain); revert != nil && s.Level() >= core.OwnImagesLevel {
+		c.Reverts = s.Protections[c.Domain].Phase == core.Solo // A start that fails afterwards raises its alarm.
+	}
 	return s.AfterShutDown(history.Explain(c))
 }
 

@@ -64,7 +64,7 @@ func CheckNewest(ctx context.Context, h *virt.Host, name string, last LastRun, t
 		if err != nil {
 			return err
 		}
-		if stored.Revert != nil && !acceptCurrent {
+		if stored.Revert != nil && !stored.Revert.Done && !acceptCurrent {
 			return stored.Revert.Pending()
 		}
 		if err := stored.resolve(ctx, h); err != nil {

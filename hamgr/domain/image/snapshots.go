@@ -30,6 +30,8 @@ type Revert struct {
 	Snapshot string    `json:"snapshot"`
 	Began    time.Time `json:"began"`           // the last attempt
 	Start    bool      `json:"start,omitempty"` // the guest is to run afterwards
+	// Done means that only that start is left. The note then prevents nothing, and ends when the guest runs.
+	Done bool `json:"done,omitempty"`
 }
 
 // ErrReverting means that a guest has the note of a Revert.
@@ -73,8 +75,8 @@ func PendingReverts(h *virt.Host) (all []Revert, err error) {
 	return all, err
 }
 
-// AcceptImages records a guest's present images as its newest, after hamgr has changed them for a snapshot, and removes
-// the note of a revert. Unlike after a change by somebody else, the guest's other copies do not count as diverged.
+// AcceptImages records a guest's present images as its newest, after hamgr has changed them for a snapshot, and ends
+// a revert. Unlike after a change by somebody else, the guest's other copies do not count as diverged.
 func AcceptImages(ctx context.Context, h *virt.Host, name string) error {
 	// WithDomain serializes this with CheckNewest.
 	return h.WithDomain(ctx, name, "record the disks of", func(d *libvirt.Domain) error {
@@ -92,6 +94,9 @@ func AcceptImages(ctx context.Context, h *virt.Host, name string) error {
 		r := diskRecord{
 			Disks: writableImages(guest), Generation: old.Generation, Replaced: old.Replaced, KeepsReplica: old.KeepsReplica,
 			AllKinds: true,
+		}
+		if note := old.Revert; note != nil && note.Start && live == nil {
+			r.Revert, note.Done = note, true
 		}
 		return r.save(recordPath(h, name))
 	})

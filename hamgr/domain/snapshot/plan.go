@@ -82,9 +82,8 @@ func Plan(ctx context.Context, h *virt.Host, g Guest, q apiv1.SnapshotChangeRequ
 	switch {
 	case q.Action == apiv1.SnapshotRevert:
 		err = p.checkRevert(ctx, s)
-	case q.Action == apiv1.SnapshotDelete && !g.Running:
-		err = p.checkTool() // Without it, libvirt would forget the snapshot and keep its data.
 	case q.Action == apiv1.SnapshotDelete:
+		err = p.checkDelete(s)
 	case missing == nil:
 		err = apiv1.Failure(apiv1.CodeConflict, "choose another name", "%s already has a snapshot %s", p.name, q.Name)
 	default:
@@ -214,6 +213,27 @@ func (p *planner) checkNameIsFree(ctx context.Context, name string) error {
 		}
 	}
 	return nil
+}
+
+func (p *planner) checkDelete(s stored) error {
+	children, isAncestor := 0, false
+	for _, other := range p.snapshots {
+		if other.Parent == s.Name {
+			children++
+		}
+		for above := other; other.Current && above.Parent != ""; {
+			isAncestor = isAncestor || above.Parent == s.Name
+			above, _ = find(p.snapshots, p.name, above.Parent) // A missing parent ends the search.
+		}
+	}
+	if s.External && (children > 1 || children == 1 && !isAncestor) {
+		return refuse("delete those first", "libvirt cannot delete %s, because snapshots that %s does not descend from lie on it",
+			s.Name, p.name)
+	}
+	if p.Running {
+		return nil
+	}
+	return p.checkTool() // Without it, libvirt would forget the snapshot and keep its data.
 }
 
 func (p *planner) checkRevert(ctx context.Context, s stored) error {

@@ -234,7 +234,7 @@ func Settle(ctx context.Context, h *virt.Host, name string) (note *image.Revert,
 	}
 	c := Change{Host: h, Guest: name, Progress: func(_, _ uint64) {}}
 	err = c.locked(ctx, func(guest virt.Info) (err error) {
-		if note, err = image.PendingRevert(h, name); note == nil {
+		if note, err = image.PendingRevert(h, name); note == nil || note.Done {
 			return err
 		}
 		c.UUID, c.Snapshot.Name = guest.UUID, note.Snapshot
