@@ -16,11 +16,13 @@ var (
 	snapshotXML    = (*libvirt.DomainSnapshot).GetXMLDesc
 	jobOf          = (*libvirt.Domain).GetJobInfo
 
-	inspect     = (*virt.Host).Inspect
-	define      = (*virt.Host).Define
-	destroyIf   = (*virt.Host).DestroyIf
-	qemuPID     = virt.QEMUPID
-	transferred = virt.Transferred
+	inspect              = (*virt.Host).Inspect
+	persistentDefinition = (*virt.Host).PersistentDefinition
+	readDefinition       = (*virt.Host).ReadDefinition
+	define               = (*virt.Host).Define
+	destroyIf            = (*virt.Host).DestroyIf
+	qemuPID              = virt.QEMUPID
+	transferred          = virt.Transferred
 
 	checkSpace     = definition.CheckSnapshotSpace
 	editSnapshots  = definition.EditSnapshots

@@ -193,7 +193,7 @@ func TestSnapshotThatDisappearsAfterThePlanIsReported(t *testing.T) {
 		t.Errorf("got %v from libvirt, want no such snapshot", err)
 	}
 	b.wantSnapshots("other*")
-	b.wantNoNote()
+	b.wantNoRevertPending()
 }
 
 // withHistory returns a guest that has Friday's data, and the snapshots "monday" and "tuesday".

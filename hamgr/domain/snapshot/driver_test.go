@@ -48,7 +48,7 @@ func (b *bed) installDriver() {
 	intercept(b, "job", &jobOf, func(*libvirt.Domain) (*libvirt.DomainJobInfo, error) {
 		return &libvirt.DomainJobInfo{Type: b.job}, nil
 	})
-	intercept(b, "inspect", &inspect, func(h *virt.Host, ctx context.Context, name string) (virt.Info, error) { //nolint:revive // It is a method.
+	intercept(b, "inspect", &inspect, func(h *virt.Host, ctx context.Context, name string) (virt.Info, error) {
 		guest, err := h.Inspect(ctx, name)
 		if guest.Lives() {
 			guest.PID = b.pid
@@ -70,6 +70,8 @@ func (b *bed) installDriver() {
 	})
 
 	intercept(b, "read", &snapshotXML, snapshotXML)
+	intercept(b, "persistent definition", &persistentDefinition, persistentDefinition)
+	intercept(b, "read definition", &readDefinition, readDefinition)
 	intercept(b, "define", &define, define)
 	intercept(b, "destroy", &destroyIf, destroyIf)
 	intercept(b, "resolve", &imagesOf, imagesOf)

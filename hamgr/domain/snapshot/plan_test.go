@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -170,11 +172,12 @@ func TestRefusalsOfANewSnapshot(t *testing.T) {
 		"no qemu-img, external": {guest: running, xml: rawDisk, prepare: withoutTool, want: "refused: need qemu-img"},
 		"no disk":               {xml: []string{vdaXML + vdbXML, cdXML}, want: "refused: has no writable disk"},
 
-		"at home on copies":            {xml: onCopies, prepare: setAsideAsIs, want: "refused: disk vda of NAME is hamgr's copy"},
-		"away from no image":           {guest: away, prepare: owning(func(o *image.Own) { o.Retired = true }), want: noImage},
-		"away from an unfit image":     {guest: away, prepare: owning(func(o *image.Own) { o.Unfit = "encrypted" }), want: noImage},
-		"away from a raw device":       {guest: away, prepare: owning(func(o *image.Own) { o.Format, o.Block = "raw", true }), want: noFile},
-		"away from a pool's raw image": {guest: away, prepare: owning(func(o *image.Own) { o.Format, o.Source = "raw", "pool/vdb" }), want: noFile},
+		"at home on copies":               {xml: onCopies, prepare: setAsideAsIs, want: "refused: disk vda of NAME is hamgr's copy"},
+		"away on overlays, from no image": {xml: onOverlays, guest: away, want: "refused: disk vda of NAME is hamgr's copy"},
+		"away from no image":              {guest: away, prepare: owning(func(o *image.Own) { o.Retired = true }), want: noImage},
+		"away from an unfit image":        {guest: away, prepare: owning(func(o *image.Own) { o.Unfit = "encrypted" }), want: noImage},
+		"away from a raw device":          {guest: away, prepare: owning(func(o *image.Own) { o.Format, o.Block = "raw", true }), want: noFile},
+		"away from a pool's raw image":    {guest: away, prepare: owning(func(o *image.Own) { o.Format, o.Source = "raw", "pool/vdb" }), want: noFile},
 
 		"a raw device":     {xml: []string{vdbSource, "type='block'><source dev='DIR/vdb.img'/>"}, want: noFile},
 		"a network disk":   {xml: networkDisk, want: noFile},
@@ -199,7 +202,21 @@ func TestRefusalOfAnExternalSnapshotNamesTheAlternative(t *testing.T) {
 }
 
 func TestPlanOfADeletion(t *testing.T) {
+	taking := func(isExternal bool, names ...string) func(*bed) {
+		return func(b *bed) {
+			for _, name := range names {
+				b.take(name, isExternal)
+			}
+		}
+	}
+	back := func(b *bed) { b.redefine(b.metadata("s"), libvirt.DOMAIN_SNAPSHOT_CREATE_CURRENT) }
+	const branch = "refused: snapshots that NAME does not descend from lie on it"
 	testPlans(t, apiv1.SnapshotDelete, map[string]planCase{
+		"in the middle of a chain": {prepare: taking(true, "first", "s", "child", "grandchild"), want: "external"},
+		"after a revert to it":     {prepare: all(taking(true, "first", "s", "child"), back), want: branch},
+		"two branches":             {prepare: all(taking(true, "s", "left"), back, taking(true, "right")), want: branch},
+		"two internal branches":    {prepare: all(taking(false, "s", "left"), back, taking(false, "right")), want: "internal"},
+
 		"off":                  {prepare: external, want: "external"},
 		"off, no qemu-img":     {prepare: all(internal, withoutTool), want: "refused: need qemu-img"},
 		"running, no qemu-img": {guest: running, prepare: all(internal, withoutTool), want: "internal"},

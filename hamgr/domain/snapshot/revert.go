@@ -42,7 +42,7 @@ func (c Change) Revert(ctx context.Context) (lostMemory, err error) {
 		if err != nil {
 			return err
 		}
-		previous, err := c.Host.PersistentDefinition(ctx, c.Guest)
+		previous, err := persistentDefinition(c.Host, ctx, c.Guest)
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (c Change) withoutMedia(ctx context.Context, s stored, revert func() error)
 	if failure == nil && err == nil {
 		var text string
 		var t guestxml.Tree
-		if text, t, err = c.Host.ReadDefinition(ctx, c.Guest); err == nil {
+		if text, t, err = readDefinition(c.Host, ctx, c.Guest); err == nil {
 			insert(t.Element, s.definition(c.Guest).Element, drives)
 			err = c.Host.Redefine(ctx, c.Guest, text, t.String())
 		}

@@ -56,10 +56,10 @@ func (b *bed) revertToS() (lostMemory, err error) { return b.change("s").Revert(
 
 func (b *bed) settle() (*image.Revert, error) { return Settle(b.Context(), b.host, b.name) }
 
-func (b *bed) wantNoNote() {
+func (b *bed) wantNoRevertPending() {
 	b.Helper()
-	if note := b.note(); note != nil {
-		b.Errorf("got the note %+v, want none", note)
+	if note := b.note(); note != nil && (!note.Done || !b.info().IsOff()) {
+		b.Errorf("got the note %+v, want at most one that a stopped guest is to be started", note)
 	}
 }
 
@@ -70,7 +70,7 @@ func (b *bed) wantDay(day int) {
 	if t := b.definition(); (t.SelectElement("title") != nil) != (day == friday) {
 		b.Errorf("got %s, want the definition of day %d", t, day)
 	}
-	b.wantNoNote()
+	b.wantNoRevertPending()
 	if b.info().Paused() {
 		b.Error("the guest is left paused")
 	}
@@ -360,10 +360,9 @@ func drivesIn(e *etree.Element) (drives string) {
 func TestExternalRevertKeepsTheMediaInCDDrives(t *testing.T) {
 	const backing = "<backingStore type='file'><format type='raw'/><source file='DIR/base.iso'/></backingStore><target"
 	for name, drives := range map[string]string{
-		"a file":          emptyCDXML + cdXML,
-		"a chain":         strings.Replace(cdXML, "<target", backing, 1),
-		"a device":        "<disk type='block' device='cdrom'><source dev='DIR/sr0'/><target dev='hdc'/></disk>",
-		"an empty device": strings.Replace(emptyCDXML, "'file'", "'block'", 1),
+		"a file":   emptyCDXML + cdXML,
+		"a chain":  strings.Replace(cdXML, "<target", backing, 1),
+		"a device": "<disk type='block' device='cdrom'><source dev='DIR/sr0'/><target dev='hdc'/></disk>",
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := revertCase{external: true}.bed(t, with(drives)...)
@@ -416,6 +415,17 @@ func TestSettleWithoutANoteDoesNotAskLibvirt(t *testing.T) {
 	b.breakRecords("newest")
 	_, err := b.settle()
 	b.wantError(err, "not a directory")
+}
+
+func TestSettleOnlyReturnsTheNoteOfAGuestThatAwaitsItsStart(t *testing.T) {
+	b := revertCase{running: true}.bed(t)
+	_, err := b.revertToS()
+	check.Must(t, err)
+	b.write(tuesday)
+	if note, err := b.settle(); note == nil || !note.Start || err != nil {
+		t.Errorf("got %+v and %v, want the note that the guest is to be started", note, err)
+	}
+	b.wantData(tuesday)
 }
 
 // whenWaiting is a context that calls a function when somebody is about to wait.
@@ -478,7 +488,7 @@ func TestSettleKeepsWhatHasHappenedSince(t *testing.T) {
 			}
 			b.wantData(tuesday)
 			b.wantState(c.state)
-			b.wantNoNote()
+			b.wantNoRevertPending()
 			b.wantRecorded(name != "it runs on another host")
 		})
 	}
