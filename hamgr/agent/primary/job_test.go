@@ -153,14 +153,14 @@ func TestAttachedInterface(t *testing.T) {
 // TestSilence: the gate of a dead guest is closed before the cluster hears that the guest emits
 // nothing any more. The gate of a guest that lives stays open.
 func TestSilence(t *testing.T) {
-	for c, open := range map[core.Command]bool{
+	for c, open := range map[*core.Command]bool{
 		{Kind: core.GoSolo}:                     true,
 		{Kind: core.FailOver, CannotEmit: true}: false,
 		{Kind: core.MarkLost, Stopped: true}:    false,
 	} {
 		for way, say := range map[string]func(*Job){
-			"proposed": func(j *Job) { _ = j.Propose(c) },
-			"told":     func(j *Job) { j.Tell(c); j.reporter.senders.Wait() },
+			"proposed": func(j *Job) { _ = j.Propose(*c) },
+			"told":     func(j *Job) { j.Tell(*c); j.reporter.senders.Wait() },
 		} {
 			cluster, was := &fakeCluster{}, false
 			j := newJob(t, cluster, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3}})
