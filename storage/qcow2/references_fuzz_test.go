@@ -14,3 +14,20 @@ func FuzzBackingFormat(f *testing.F) {
 		}
 	})
 }
+
+func FuzzSnapshotNames(f *testing.F) {
+	f.Add(snapshotTable(1, "before"))
+	f.Add(snapshotTable(maxSnapshots, ""))
+	f.Add([]byte(magic))
+	f.Fuzz(func(t *testing.T, image []byte) {
+		names, err := SnapshotNames(bytes.NewReader(image))
+		if len(names) > 0 && (err != nil || len(names) != int(be.Uint32(image[60:]))) {
+			t.Errorf("got %d names and %v, want all or none", len(names), err)
+		}
+		for _, name := range names {
+			if !bytes.Contains(image, []byte(name)) {
+				t.Errorf("got %q, which is not in the image", name)
+			}
+		}
+	})
+}

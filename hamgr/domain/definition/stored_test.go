@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 const (
@@ -370,4 +372,30 @@ func (b *restoreBed) snapshots() (all string) {
 		return err
 	}))
 	return all
+}
+
+func TestSnapshotsAreFlushedWithTheDefinition(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	check.Must(t, errors.Join(err, os.MkdirAll(dir+"/snapshot/web1", 0o700), os.Mkdir(dir+"/qemu", 0o700)))
+	useSnapshotDir(t, dir+"/snapshot")
+	defer func(before string) { virt.DefinitionDir = before }(virt.DefinitionDir)
+	virt.DefinitionDir = dir + "/qemu"
+
+	all := []string{"qemu", "snapshot/web1", "snapshot"}
+	for _, failing := range append(all, "") {
+		var flushed []string
+		check.Must(t, inject.Files(dir, func(c inject.Call) unix.Errno {
+			if c.Name != "flush" {
+				return 0
+			}
+			flushed = append(flushed, c.Path)
+			return map[string]unix.Errno{failing: unix.EIO}[c.Path]
+		}, func() { err = FlushSnapshots("web1") }))
+		if !slices.Equal(flushed, all) || errors.Is(err, unix.EIO) != (failing != "") {
+			t.Errorf("with a failure of %q: got %v after flushing %q, want %q", failing, err, flushed, all)
+		}
+	}
+	if err := FlushSnapshots("db1"); err != nil {
+		t.Errorf("got %v for a guest without snapshots", err)
+	}
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"libvirt.org/go/libvirt"
+
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 func TestUntilStalled(t *testing.T) {
@@ -82,4 +84,56 @@ func TestCallerMayGiveAStartMoreTime(t *testing.T) {
 	if usual != StartTimeout || longer != time.Hour {
 		t.Errorf("got the limits %v and %v, want %v and an hour", usual, longer, StartTimeout)
 	}
+}
+
+func TestLongWorkHoldsUpNoOtherCall(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	must(t, err)
+	defer h.Close()
+	err = h.WhileWorking(t.Context(), "test", "revert", func(*libvirt.Domain) error {
+		return h.WithDomain(t.Context(), "test", "inspect", func(*libvirt.Domain) error { return os.ErrInvalid })
+	})
+	if want := "revert test: inspect test: invalid argument"; fmt.Sprint(err) != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+	if err := h.WhileWorking(t.Context(), "missing", "revert", nil); !errors.Is(err, ErrNoDomain) {
+		t.Errorf("got %v, want %v", err, ErrNoDomain)
+	}
+}
+
+func TestWorkIsAwaitedForAsLongAsQEMUDoesIO(t *testing.T) {
+	volume.Isolate(t, func(system volume.Isolated) {
+		h, err := Open(t.Context(), "test:///default")
+		must(t, err)
+		defer h.Close()
+		system.Replace("/run", map[string]string{"libvirt/qemu/test.pid": "7"})
+		system.Replace("/proc", map[string]string{"7/io": ""})
+		synctest.Test(t, func(t *testing.T) {
+			const work = 10 * time.Minute
+			began, givenUp := time.Now(), make(chan struct{})
+			defer close(givenUp)
+			err := h.WhileWorking(t.Context(), "test", "revert", func(*libvirt.Domain) error {
+				time.Sleep(work - progressInterval/2)
+				err := os.WriteFile("/proc/7/io", []byte("read_bytes: 512\n"), 0o600)
+				<-givenUp
+				return err
+			})
+			if took := time.Since(began); took != work+workPatience || !errors.Is(err, errNoProgress) {
+				t.Errorf("got %v after %v, want a timeout after %v", err, took, work+workPatience)
+			}
+		})
+	})
+}
+
+func TestOnlyTransfersToAndFromStorageAreCounted(t *testing.T) {
+	volume.Isolate(t, func(system volume.Isolated) {
+		system.Replace("/proc", map[string]string{
+			"7/io": "rchar: 1\nwchar: 2\nsyscr: 4\nsyscw: 8\nread_bytes: 4096\nwrite_bytes: 8589934592\ncancelled_write_bytes: 512\n",
+		})
+		for pid, want := range map[int]uint64{7: 8<<30 + 4096, 8: 0} {
+			if got := Transferred(pid); got != want {
+				t.Errorf("process %d: got %d bytes, want %d", pid, got, want)
+			}
+		}
+	})
 }
