@@ -92,7 +92,7 @@ func (b *bench) clear() {
 		if runs, _ := d.IsActive(); runs {
 			b.must(d.Destroy())
 		}
-		b.must(d.Undefine())
+		b.must(d.UndefineFlags(libvirt.DOMAIN_UNDEFINE_SNAPSHOTS_METADATA))
 	}
 }
 
@@ -150,12 +150,14 @@ func TestRequestsFailUntilTheAgentHasStarted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for request, err := range map[string]error{
+		"ChangeSnapshot":   errorOf(a.ChangeSnapshot(ctx, "web1", "root", apiv1.SnapshotChangeRequest{})),
 		"CheckMigration":   errorOf(a.CheckMigration(ctx, apiv1.Needs{})),
 		"Console":          errorOf(a.Console(ctx, "web1", "root", apiv1.ConsoleRequest{})),
 		"CPUModel":         errorOf(a.CPUModel(ctx, "kvm")),
 		"Disks":            errorOf(a.Disks(ctx, "web1", nil)),
 		"Domain":           errorOf(a.Domain(ctx, "web1", 0)),
 		"Follow":           errorOf(a.Follow(ctx, "web1", apiv1.GuestChange{})),
+		"GuestSnapshots":   errorOf(a.GuestSnapshots(ctx, "web1", oldUUID)),
 		"MoveDisks":        errorOf(a.MoveDisks(ctx, "web1", apiv1.DiskMoveRequest{})),
 		"Needs":            errorOf(a.Needs(ctx, "web1", false)),
 		"Places":           errorOf(a.Places(ctx, "web1", oldUUID, nil)),

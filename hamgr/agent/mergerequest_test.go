@@ -297,7 +297,9 @@ func TestRunResumesGuestsAndWatchesTheirImages(t *testing.T) {
 	check.Until(t, "its images are watched, and the loops for stopped guests run", func() bool {
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
-		for _, loop := range []string{"watchOverlays", "watchOwnImages", "removeStandIns", "copyOffGuests", "watchSharedImages", "CleanStored"} {
+		for _, loop := range []string{
+			"watchOverlays", "watchOwnImages", "removeStandIns", "copyOffGuests", "watchSharedImages", "CleanStored", "settleSnapshots",
+		} {
 			if !bytes.Contains(stacks, []byte("."+loop+"(")) {
 				return false
 			}
@@ -306,4 +308,8 @@ func TestRunResumesGuestsAndWatchesTheirImages(t *testing.T) {
 	})
 	cancel()
 	check.Must(t, check.Receive(t, ended, "Run returns"))
+	_, err = a.snapshots.Start(ctx, jobs.Spec{}, apiv1.SnapshotChange{}, func(context.Context, *snapshotJob) error { return nil })
+	if !errors.Is(err, jobs.ErrClosed) {
+		t.Errorf("got %v for a change of a snapshot after Run, want %v", err, jobs.ErrClosed)
+	}
 }

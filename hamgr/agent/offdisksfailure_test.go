@@ -240,3 +240,14 @@ func TestImageErasedWithoutATraceIsNotWhole(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkOnAStoppedGuestWaitsForTheEndOfItsCopy(t *testing.T) {
+	g := newStoppedGuest(t)
+	g.a.off.progress.Store("web1", &apiv1.SeedProgress{})
+	synctest.Test(t, func(t *testing.T) {
+		work := func(context.Context) error { return nil }
+		wantFailure(t, g.a.whileOff(t.Context(), "web1", work), "they are still being copied")
+		time.AfterFunc(time.Second, func() { g.a.off.progress.Delete("web1") })
+		check.Must(t, g.a.whileOff(t.Context(), "web1", work))
+	})
+}

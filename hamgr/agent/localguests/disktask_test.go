@@ -116,3 +116,15 @@ func TestDisksAreCheckedIfARestoreDoesNotEnd(t *testing.T) {
 		}
 	})
 }
+
+func TestDisksAreLeftAloneWhileASnapshotIsChanged(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.protect("web1", "h1", core.Off)
+		for want, busy := range []bool{true, false} {
+			w.define("web1", guest{state: off, busy: busy})
+			w.pass(roundInterval)
+			w.wantCalls("CompleteTakeover web1", want)
+			w.wantCalls("CheckNewest web1", want)
+		}
+	})
+}

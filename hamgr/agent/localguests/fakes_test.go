@@ -36,7 +36,7 @@ type guest struct {
 	tracked, watched, disksChanged  bool
 	disks                           apiv1.GuestDisks
 
-	job, replica, optionsUsed bool
+	job, replica, busy, optionsUsed bool
 }
 
 // world is the host h1, its agent and its cluster. Its tests run in a synctest bubble.
@@ -79,6 +79,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 			State:      w.State,
 			HasJob:     func(name string) bool { return w.guest(name).job },
 			HasReplica: func(name string) bool { return w.guest(name).replica },
+			Busy:       func(name string) bool { return w.guest(name).busy },
 		})
 		w.host = fakeHost{w}
 

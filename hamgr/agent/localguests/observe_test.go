@@ -127,3 +127,23 @@ func TestAnotherGuestOfThatNameIsNoEvidenceOfABoot(t *testing.T) {
 		}
 	})
 }
+
+// libvirt pauses a guest for a snapshot, and starts it paused for a revert. A duplicate of another host's guest must be
+// isolated all the same.
+func TestOwnGuestIsNotJudgedWhileASnapshotIsChanged(t *testing.T) {
+	for _, c := range []struct {
+		primary    string
+		busy, want bool
+	}{{"h1", true, true}, {"h1", false, false}, {"h2", true, false}} {
+		inWorld(t, func(w *world) {
+			w.define("web1", guest{state: "paused", busy: c.busy})
+			p := w.protect("web1", c.primary, core.Solo)
+			if skip, err := w.observe(w.t.Context(), "web1", p, &protocol.Local{UUID: "web1"}); skip != c.want || err != nil {
+				w.t.Errorf("%+v: got skip = %t and %v", c, skip, err)
+			}
+		})
+	}
+	if new(Reconciler).busy("web1") {
+		t.Error("got a busy guest from an agent that changes no snapshots")
+	}
+}

@@ -2,12 +2,16 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/snapshot"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestSessionWaitsForAForeignJob(t *testing.T) {
@@ -45,5 +49,22 @@ func TestSessionWaitsForAForeignJob(t *testing.T) {
 				t.Errorf("%s: got the reports %v, want one for a wait", name, cluster.reported)
 			}
 		})
+	}
+}
+
+func TestChangeOfASnapshotIsAForeignJob(t *testing.T) {
+	h, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	l := newLink(t.Context(), nil, nil, core.Protection{Order: core.Order{Domain: "test"}}) // the driver's own guest
+	var during string
+	asked := errors.New("the session has asked")
+	change := snapshot.Change{Host: h, Guest: "test", Snapshot: apiv1.GuestSnapshot{Name: "a", External: true}}
+	_, err = change.Create(t.Context(), func(func() error) (err error) {
+		during, err = l.foreignJob()
+		return errors.Join(err, asked)
+	})
+	if after, afterErr := l.foreignJob(); during == "" || after != "" || afterErr != nil || !errors.Is(err, asked) {
+		t.Errorf("got the job %q (%v) during the change and %q (%v) after it, want only the first", during, err, after, afterErr)
 	}
 }
