@@ -42,6 +42,10 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"ReadSnapshot": func(h hosts.Host) (any, error) {
 			return h.ReadSnapshot(ctx, name, apiv1.SnapshotRead{Blocks: []uint64{7}})
 		},
+		"GuestSnapshots": func(h hosts.Host) (any, error) { return h.GuestSnapshots(ctx, name, "u") },
+		"ChangeSnapshot": func(h hosts.Host) (any, error) {
+			return h.ChangeSnapshot(ctx, name, "ann on h2", apiv1.SnapshotChangeRequest{Name: "s1", Freeze: apiv1.FreezeOn, ID: "7"})
+		},
 		"DiskCopies": func(h hosts.Host) (any, error) { return h.DiskCopies(ctx, name) },
 		"Verify": func(h hosts.Host) (any, error) {
 			return h.Verify(ctx, name, apiv1.VerifyRequest{ID: "7", Node: "h1"})

@@ -369,6 +369,15 @@ func (a *fakeAgent) ReadSnapshot(_ context.Context, id string, q apiv1.SnapshotR
 	return fmt.Appendf(nil, "\x00\xff%s %v", id, q.Blocks), a.broken
 }
 
+func (a *fakeAgent) GuestSnapshots(_ context.Context, name, uuid string) (apiv1.GuestSnapshots, error) {
+	return apiv1.GuestSnapshots{Domain: name, Node: a.node, Snapshots: []apiv1.GuestSnapshot{{Description: uuid}}}, a.broken
+}
+
+func (a *fakeAgent) ChangeSnapshot(_ context.Context, name, user string, q apiv1.SnapshotChangeRequest) (apiv1.SnapshotChange, error) {
+	s := apiv1.GuestSnapshot{Name: q.Name, Description: user}
+	return apiv1.SnapshotChange{ID: q.ID, Domain: name, Node: a.node, Action: q.Action, Snapshot: s, NotFrozen: q.Freeze}, a.broken
+}
+
 func (a *fakeAgent) Verify(_ context.Context, name string, q apiv1.VerifyRequest) (apiv1.Verification, error) {
 	return apiv1.Verification{Domain: name, Node: a.node, ID: q.ID, Done: true}, a.broken
 }

@@ -26,3 +26,21 @@ func TestCompletion(t *testing.T) {
 		}
 	}
 }
+
+func TestCompletionOfSnapshots(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{commandtest.Protection(core.Protected, 1, nil)}
+	n.Answers["GET /v1/protections/web1/snapshots"] = []any{
+		apiv1.GuestSnapshots{Snapshots: []apiv1.GuestSnapshot{{Name: "s1"}, {Name: "s2"}}},
+	}
+	for line, want := range map[string]string{
+		"revert": "web1\n:4\n", "revert web1": "s1\ns2\n:4\n", "revert web1 s1": ":4\n", "delete web1": "s1\ns2\n:4\n",
+		"delete web2": ":1\n", "create": "web1\n:4\n", "create web1": ":4\n", "list": "web1\n:4\n",
+	} {
+		var out, errOut bytes.Buffer
+		run(t.Context(), append(strings.Fields("__complete --url "+n.URL+" snapshot "+line), ""), &out, &errOut)
+		if out.String() != want {
+			t.Errorf("%s: got %q and %q, want %q", line, &out, &errOut, want)
+		}
+	}
+}

@@ -31,6 +31,17 @@ func TestUsageErrorsArePlain(t *testing.T) {
 	}
 }
 
+func TestSnapshotVerbsOfOtherTools(t *testing.T) {
+	n := newNode(t)
+	for line, want := range map[string]string{
+		"snapshot-create-as": "snapshot create", "listsnapshot": "snapshot list", "snapshot-revert": "snapshot revert",
+		"delsnapshot": "snapshot delete", "snapshot take": "create", "snapshot ls": "list", "snapshot rollback": "revert",
+		"snapshot rm": "delete", "node rm": "remove",
+	} {
+		n.Want(t, 2, "", "did you mean "+want+"?", strings.Fields(line+" web1")...)
+	}
+}
+
 func TestAliases(t *testing.T) {
 	root := (&App{}).Root(AllCommands)
 	for alias, want := range map[string]string{"list": "status", "migrate": "move"} {

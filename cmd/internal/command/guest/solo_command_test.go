@@ -42,6 +42,31 @@ func TestSoloLastsAsLongAsItsCommand(t *testing.T) {
 	}
 }
 
+func TestSoloDescribesOnlyAReplicaThatItHasWaitedFor(t *testing.T) {
+	protected := commandtest.Protection(core.Protected, 1, nil)
+	p := protected.Protections[0].Protection
+	for _, c := range []struct {
+		leavesEarly bool
+		answer      any
+		want        string
+		waits       int
+	}{
+		{false, p, command.DescribeReplica(p), 1},
+		{false, apiv1.Failure(apiv1.CodeFailed, "", "no leader"), "hamgr: web1 is not protected again yet: no leader\n  see hamgr explain web1\n", 0},
+		{true, p, "", 0},
+	} {
+		n := newNode(t)
+		n.Answers["GET /v1/status"], n.Answers["PATCH /v1/protections/web1"] = []any{protected}, []any{c.answer}
+		n.Answers["GET /v1/health"] = []any{apiv1.Health{OK: true, Settled: true}}
+		var shown strings.Builder
+		j := soloJob{app: appAt(n), guest: "web1", timeout: check.Patience, leavesEarly: c.leavesEarly, renewedAt: time.Now()}
+		j.ErrOut = &shown
+		if j.finish(t.Context()); shown.String() != c.want || n.Count("GET /v1/health") != c.waits {
+			t.Errorf("got %q and the requests %q, want %q after %d waits", &shown, n.Asked, c.want, c.waits)
+		}
+	}
+}
+
 func TestSoloRefusesOutdatedDisks(t *testing.T) {
 	image := filepath.Join(t.TempDir(), "web1.qcow2")
 	check.Must(t, os.WriteFile(image, nil, 0o600))

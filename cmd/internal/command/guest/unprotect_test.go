@@ -75,8 +75,12 @@ func TestUnprotectOfSeveralGuestsNeedsAllTheirNames(t *testing.T) {
 	}
 }
 
-// unprotectInTerminal returns the exit code and the prompts, with single spaces between their words.
 func unprotectInTerminal(t *testing.T, args, typed string) (int, string) {
+	return answerInTerminal(t, "unprotect "+args, typed)
+}
+
+// answerInTerminal returns the exit code and the prompts, with single spaces between their words.
+func answerInTerminal(t *testing.T, line, typed string) (int, string) {
 	person, tty, err := pty.Open()
 	check.Must(t, err)
 	defer person.Close()
@@ -86,7 +90,7 @@ func unprotectInTerminal(t *testing.T, args, typed string) (int, string) {
 	a := &command.App{Out: io.Discard, ErrOut: tty}
 	root := a.Root(AllCommands)
 	root.SetIn(tty)
-	code := a.Run(t.Context(), root, strings.Fields("unprotect "+args))
+	code := a.Run(t.Context(), root, strings.Fields(line))
 	tty.Close()
 	shown, _ := io.ReadAll(person) // It ends with an error, because tty is closed.
 	return code, strings.Join(strings.Fields(string(shown)), " ")
