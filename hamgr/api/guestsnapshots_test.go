@@ -63,7 +63,9 @@ func TestSnapshotRequestsArePassedOn(t *testing.T) {
 
 func TestSnapshotsAreWithTheGuestsOwnImages(t *testing.T) {
 	w := worldWithGuest(t)
-	editWeb1(w, func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": {Path: "/images/web1", Host: "h3"}} })
+	editWeb1(w, func(p *core.Protection) {
+		p.Origins = map[string]core.Origin{"vda": {Path: "/images/web1", Host: "h3"}}
+	})
 	wantSnapshotHost(t, w, "h2", "h3")
 	w.set(func() { w.live["h3"] = silent })
 	wantNoSnapshotHost(t, w, apiv1.CodeConflict, 4, "are on h3, which is silent")
@@ -71,7 +73,9 @@ func TestSnapshotsAreWithTheGuestsOwnImages(t *testing.T) {
 
 func TestSnapshotsDoNotWaitForARemovedHost(t *testing.T) {
 	w := worldAfter(t)
-	editWeb1(w, func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": {Path: "/images/web1", Host: "h4"}} })
+	editWeb1(w, func(p *core.Protection) {
+		p.Origins = map[string]core.Origin{"vda": {Path: "/images/web1", Host: "h4"}}
+	})
 	w.must(t, core.Command{Kind: core.RemoveNode, Node: &core.Node{Name: "h4"}})
 	w.set(func() { delete(w.live, "h4") })
 	wantSnapshotHost(t, w, "h1", "h2")
