@@ -17,6 +17,9 @@ func (a *Agent) Disks(ctx context.Context, name string, q *apiv1.DisksRequest) (
 		return apiv1.GuestDisks{}, err
 	}
 	if q != nil && q.KeepOlder {
+		if err := a.checkNoSnapshotJob(name); err != nil {
+			return apiv1.GuestDisks{}, err
+		}
 		if err := image.LeaveChangedOverlays(ctx, a.node.Libvirt, name); err != nil {
 			return apiv1.GuestDisks{}, err
 		}

@@ -76,7 +76,10 @@ func (a *Agent) ChangeSnapshot(ctx context.Context, name, user string, q apiv1.S
 	if err != nil {
 		return c, err
 	}
-	repeats := unfinished != nil && !unfinished.Done && q.Action == apiv1.SnapshotRevert // Its disks would fail every other check.
+	repeats := unfinished != nil && !unfinished.Done // Its disks would fail every other check.
+	if repeats && q.Action != apiv1.SnapshotRevert {
+		return c, apiv1.Failure(apiv1.CodeConflict, "", "cannot change the snapshots of %s: %v", name, unfinished.Pending())
+	}
 	if !q.DryRun && !repeats {
 		if err := a.mergeForSnapshot(ctx, &c); c.Merging || err != nil {
 			return c, err
@@ -116,7 +119,7 @@ func (a *Agent) checkNoSnapshotJob(name string) error {
 // checkSnapshotTime refuses a change unless the guest is here, and has no session.
 func (a *Agent) checkSnapshotTime(p core.Protection, q apiv1.SnapshotChangeRequest) error {
 	solo := p.Phase == core.Solo && p.Alone.After(time.Now()) && !a.Stats()[p.Domain].Session
-	if !q.DryRun && (p.Primary != a.node.Name || p.Phase != core.Off && !solo) {
+	if !q.DryRun && (p.Primary != a.node.Name || p.Phase != core.Off && p.Phase != core.Lost && !solo) {
 		return apiv1.Failure(apiv1.CodeConflict, "use hamgr snapshot, which moves the guest and suspends its replication",
 			"%s must be off or solo on %s, but is %s on %s", p.Domain, a.node.Name, p.Phase, p.Primary)
 	}
@@ -246,6 +249,9 @@ func (a *Agent) startReverted(ctx context.Context, name string) error {
 		case !stopped || info.Lives() && p.Phase == core.Off: // The managers have yet to notice a change.
 			return !stopped && info.Lives(), nil
 		case asked != 0:
+			if note, _ := image.PendingRevert(a.node.Libvirt, name); note != nil && note.Done { // The next daemon would try again.
+				_ = image.ForgetRevert(ctx, a.node.Libvirt, name)
+			}
 			return true, apiv1.Failure(apiv1.CodeFailed, "see hamgr explain "+shell.Arg(name), "%s did not start: %s", name, p.Reason)
 		}
 

@@ -496,6 +496,7 @@ func TestInterruptedRevertIsSettled(t *testing.T) {
 		"the guest was off":        {snapshot: "old"},
 		"the guest was running":    {snapshot: "old", start: true, starts: true},
 		"the guest is lost":        {snapshot: "old", start: true, then: do(core.Command{Kind: core.Started}, core.Command{Kind: core.MarkLost}), starts: true},
+		"its snapshot is gone":     {snapshot: "deleted", start: true, stays: true},
 		"it cannot be completed":   {snapshot: "missing-image", start: true, stays: true},
 		"the guest is unprotected": {snapshot: "missing-image", start: true, then: unprotect, stays: true},
 		"the guest is undefined":   {snapshot: "old", start: true, then: (*stoppedGuest).clear},

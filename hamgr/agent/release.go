@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
+	"github.com/hamgr/hamgr/hamgr/domain/snapshot"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -43,7 +44,10 @@ func Release(ctx context.Context, host *virt.Host, name string, c protocol.Chang
 	case info.Lives():
 		err = unblock(ctx, host, info)
 	case start, autostartSuppressed && info.NeverRan():
-		if err = definition.StartDefined(ctx, host, name, ""); err != nil {
+		if _, err = snapshot.Settle(ctx, host, name); err == nil {
+			err = definition.StartDefined(ctx, host, name, "")
+		}
+		if err != nil {
 			err = fmt.Errorf("start it: %w", err)
 		}
 	}

@@ -58,7 +58,7 @@ func checkSnapshotState(p core.Protection) error {
 		return apiv1.Failure(apiv1.CodeConflict, "see hamgr disks "+name, "%s may have outdated disks: %s", p.Domain, p.OlderDisks)
 	case p.Suspended:
 		return apiv1.Failure(apiv1.CodeConflict, "resume it first", "%s is suspended, and would get no new replica", p.Domain)
-	case p.Phase == core.Off:
+	case p.Phase == core.Off, p.Phase == core.Lost: // The host of a lost guest only repeats an interrupted revert.
 		return nil
 	}
 	return cmp.Or(apiv1.CheckRunning(p), apiv1.CheckNotMoving(p))

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/durable"
@@ -130,8 +132,8 @@ var runMergeDown = runOrGiveUp
 // MergeDown merges the top image of a disk into the file below it, and switches the guest to that file. The guest may be
 // off. libvirt can do the same, but without the precautions of package blockjob.
 func MergeDown(ctx context.Context, h *virt.Host, guest virt.Info, target, top string, progress func(done, total uint64)) error {
-	if err := checkNoSnapshots(ctx, target, top); err != nil {
-		return err
+	if names, err := InternalSnapshots(ctx, top); len(names) > 0 || err != nil {
+		return cmp.Or(err, fmt.Errorf("it has internal snapshots, which a merge would delete: %q", names))
 	}
 	base, err := readStorage(ctx, top, func() (Image, error) { return asuser.Read(top, templateOf) })
 	if err != nil {
@@ -149,7 +151,7 @@ func MergeDown(ctx context.Context, h *virt.Host, guest virt.Info, target, top s
 			if err := merge(ctx, s.name, s.uuid, standInMergeJob(target, progress)); err != nil {
 				return err
 			}
-			return s.adopt(ctx, fileSource(base.Path), apiv1.MovedDisk{To: base.Path, Format: base.Format})
+			return s.adopt(ctx, sourceBelow(guest.Domain, target, base.Path), apiv1.MovedDisk{To: base.Path, Format: base.Format})
 		})
 	}
 	job := mergeJob(target)
@@ -169,6 +171,16 @@ func MergeDown(ctx context.Context, h *virt.Host, guest virt.Info, target, top s
 		return err
 	}
 	return AcceptImages(ctx, h, guest.Name) // The guest had to be resumed even if that has failed.
+}
+
+// sourceBelow returns the source of a disk's backing file. Only the definition has the secret of an encrypted one.
+func sourceBelow(d *libvirtxml.Domain, target, path string) *libvirtxml.DomainDiskSource {
+	for _, disk := range guestxml.WritableDisks(d) {
+		if below := disk.BackingStore; disk.Target.Dev == target && below != nil && below.Source != nil {
+			return below.Source
+		}
+	}
+	return fileSource(path)
 }
 
 // CancelMergeDown ends the block job that a failed or interrupted MergeDown has left on a disk, if there is one. That job

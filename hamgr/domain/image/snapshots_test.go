@@ -176,7 +176,7 @@ type externalSnapshot struct {
 func newExternalSnapshot(t *testing.T) externalSnapshot {
 	replaceForTest(t, &appArmorProfiles, t.TempDir())
 	g := overlaidGuest{t: t, host: moveHost(t), base: writeImage(t, t.TempDir()+"/web.raw")}
-	top := filepath.Dir(g.base) + "/web.qcow2"
+	top := filepath.Dir(g.base) + "/web.before-update"
 	must(t, errors.Join(os.WriteFile(top, qcow2.Header{BackingFile: g.base, BackingFormat: "raw"}.Bytes(), 0o600), os.Truncate(top, 4096)))
 	g.Domain = startGuest(t, g.host, strings.Replace(fileDisk("vda", top), "<source", "<driver type='qcow2'/><source", 1))
 	return externalSnapshot{g, top}

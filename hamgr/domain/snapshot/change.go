@@ -39,18 +39,13 @@ func lockOf(guest string) *semaphore.Weighted {
 	return entry.(*semaphore.Weighted)
 }
 
+// busy has the names of the guests whose lock is held.
+var busy sync.Map
+
 // Busy reports whether a change is running. The guest's QEMU and its disks then pass through states that mean nothing.
 func Busy(guest string) bool {
-	entry, known := locks.Load(guest)
-	if !known {
-		return false
-	}
-	lock := entry.(*semaphore.Weighted)
-	if !lock.TryAcquire(1) {
-		return true
-	}
-	lock.Release(1)
-	return false
+	_, running := busy.Load(guest)
+	return running
 }
 
 // locked calls work with the guest as it is once no other change is running.
@@ -60,6 +55,8 @@ func (c Change) locked(ctx context.Context, work func(virt.Info) error) error {
 		return fmt.Errorf("wait for the change of a snapshot of %s: %w", c.Guest, err)
 	}
 	defer lock.Release(1)
+	busy.Store(c.Guest, nil)
+	defer busy.Delete(c.Guest)
 	guest, err := inspect(c.Host, ctx, c.Guest)
 	if err != nil {
 		return err
@@ -125,6 +122,9 @@ func (c Change) edit(ctx context.Context, change func(snapshot *etree.Element)) 
 	return flushSnapshots(c.Guest)
 }
 
+// externalLimit is how long libvirt may take to put overlays on a guest's disks.
+const externalLimit = time.Minute
+
 // Create takes the snapshot, and returns it. For an external one of a running guest, it passes the step that needs
 // frozen file systems to whileFrozen.
 func (c Change) Create(ctx context.Context, whileFrozen func(take func() error) error) (created apiv1.GuestSnapshot, err error) {
@@ -139,6 +139,11 @@ func (c Change) Create(ctx context.Context, whileFrozen func(take func() error) 
 
 	err = c.locked(ctx, func(guest virt.Info) (err error) {
 		take := func() error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			if c.Snapshot.External { // That copies nothing, and the guest may be frozen.
+				defer time.AfterFunc(externalLimit, cancel).Stop()
+			}
 			return c.call(ctx, guest, "take a snapshot of", func(d *libvirt.Domain) error {
 				s, err := createSnapshot(d, text, flags)
 				if err != nil {
@@ -220,7 +225,7 @@ func (c Change) Delete(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return err
 		}
-		return errors.Join(err, c.accept(ctx, guest)) // Some disks may have changed despite an error.
+		return errors.Join(err, image.AcceptImages(ctx, c.Host, c.Guest)) // Some disks may have changed despite an error.
 	})
 }
 

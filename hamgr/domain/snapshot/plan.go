@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -258,7 +259,10 @@ func (p *planner) whyNoRevert(ctx context.Context, s stored) (why string, err er
 	case s.External && !slices.ContainsFunc(p.snapshots, func(s stored) bool { return s.Current }):
 		return "libvirt has no current snapshot, and would crash", nil
 	case s.External:
-		if why, err = p.whyNoExternalRevert(ctx, s.xml.Domain, s.Memory); why != "" || err != nil {
+		if why, err = p.whyNoExternalRevert(ctx, s.xml.Domain, s.Memory); why == "" && err == nil {
+			why, err = p.whyLosesSnapshot(ctx)
+		}
+		if why != "" || err != nil {
 			return why, err
 		}
 	}
@@ -280,6 +284,25 @@ func (p *planner) whyNoRevert(ctx context.Context, s stored) (why string, err er
 		}
 	}
 	return why, err
+}
+
+// whyLosesSnapshot looks for a snapshot among the files that libvirt takes for the guest's present ones, and deletes at an
+// external revert. It loses track of those when the newest snapshot of a branch is deleted.
+func (p *planner) whyLosesSnapshot(ctx context.Context) (string, error) {
+	current := p.snapshots[slices.IndexFunc(p.snapshots, func(s stored) bool { return s.Current })].tree
+	deleted := cmp.Or(current.SelectElement("revertDisks"), current.SelectElement("disks")).NotNil()
+	for _, s := range p.snapshots {
+		paths, err := s.images(ctx, p.host)
+		if err != nil {
+			return "", err
+		}
+		for _, source := range deleted.FindElements("disk[@snapshot='external']/source[@file]") {
+			if slices.Contains(slices.Collect(maps.Values(paths)), source.SelectAttrValue("file", "")) {
+				return "libvirt would delete the data of " + s.Name + "; a new snapshot of the present state prevents that", nil
+			}
+		}
+	}
+	return "", nil
 }
 
 // whyNotImage checks one of the images that have a snapshot's data.

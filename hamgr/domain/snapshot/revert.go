@@ -83,7 +83,7 @@ func (c Change) revertInLibvirt(ctx context.Context, guest virt.Info, s stored) 
 // or refuse those that are no files.
 func (c Change) withoutMedia(ctx context.Context, s stored, revert func() error) error {
 	const drives = "devices/disk[@device='cdrom']"
-	if s.tree.FindElement("*/"+drives+"[source]") == nil && s.tree.FindElement("*/"+drives+"[@type='block']") == nil {
+	if s.tree.FindElement("*/"+drives+"[source]") == nil {
 		return revert()
 	}
 	err := c.edit(ctx, func(snapshot *etree.Element) {
@@ -172,6 +172,22 @@ func (c Change) hasItsImages(ctx context.Context, d *libvirtxml.Domain) (bool, e
 	return missing == "" && err == nil, err
 }
 
+// hasOverlays is hasItsImages, but does not accept the images of an external snapshot itself. libvirt defines those before it
+// loads the snapshot's memory.
+func (c Change) hasOverlays(ctx context.Context, d *libvirtxml.Domain, s stored) (bool, error) {
+	tops, topsErr := imagesOf(ctx, c.Host, d)
+	bases, basesErr := s.images(ctx, c.Host)
+	if err := errors.Join(topsErr, basesErr); err != nil {
+		return false, err
+	}
+	for target, top := range tops {
+		if top == bases[target] {
+			return false, nil
+		}
+	}
+	return c.hasItsImages(ctx, d)
+}
+
 // revertDisks applies an internal snapshot without its memory, which libvirt cannot do. The guest must be off.
 func (c Change) revertDisks(ctx context.Context, s stored) error {
 	err := c.Host.WithDomain(ctx, c.Guest, "select the snapshot of", func(d *libvirt.Domain) error {
@@ -194,7 +210,14 @@ func (c Change) revertDisks(ctx context.Context, s stored) error {
 		return err
 	}
 	if variables := s.tree.FindElement("domain/os/nvram[@format='qcow2']"); variables != nil {
-		paths[""] = cmp.Or(variables.SelectElement("source").NotNil().SelectAttrValue("file", ""), variables.Text())
+		path := cmp.Or(variables.SelectElement("source").NotNil().SelectAttrValue("file", ""), variables.Text())
+		names, err := image.InternalSnapshots(ctx, path)
+		if err != nil {
+			return err
+		}
+		if slices.Contains(names, s.Name) { // The file is new after a move. It then keeps its state, like a raw one.
+			paths[""] = path
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, revertLimit)
 	defer cancel()
@@ -247,7 +270,7 @@ func Settle(ctx context.Context, h *virt.Host, name string) (note *image.Revert,
 			err = c.checkIdle(ctx)
 		}
 		if err != nil {
-			return fmt.Errorf("%w (%w)", note.Pending(), err)
+			return fmt.Errorf("%w (%s)", note.Pending(), err.Error()) // A missing snapshot must not pass for a missing guest.
 		}
 		return c.end(ctx)
 	})
@@ -272,7 +295,7 @@ func (c *Change) repeat(ctx context.Context, guest virt.Info, note image.Revert)
 		return err
 	}
 	if c.Snapshot = s.GuestSnapshot; s.External {
-		if intact, err := c.hasItsImages(ctx, guest.Domain); intact || err != nil {
+		if settled, err := c.hasOverlays(ctx, guest.Domain, s); settled || err != nil {
 			return err
 		}
 		return errors.Join(c.revertInLibvirt(ctx, guest, s), c.dropPaused(ctx))

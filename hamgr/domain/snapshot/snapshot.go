@@ -66,7 +66,10 @@ func readAll(ctx context.Context, h *virt.Host, name, uuid string) ([]stored, er
 		handles, err := d.ListAllSnapshots(libvirt.DOMAIN_SNAPSHOT_LIST_TOPOLOGICAL)
 		for _, handle := range handles {
 			s, unread := readOne(&handle)
-			all, err = append(all, s), errors.Join(err, unread, handle.Free())
+			if !virt.HasCode(unread, libvirt.ERR_NO_DOMAIN_SNAPSHOT) { // It has just been deleted otherwise.
+				all, err = append(all, s), errors.Join(err, unread)
+			}
+			_ = handle.Free() // It fails only for an invalid handle.
 		}
 		return all, err
 	})

@@ -45,7 +45,7 @@ func (j *snapshotJob) run(cmd *cobra.Command) error {
 		result, err = j.follow(ctx)
 		return err
 	}
-	if before.Phase == core.Off {
+	if before.Phase == core.Off || before.Phase == core.Lost {
 		err = change()
 	} else {
 		err = withoutSoloStatus(j.during(ctx, before, change))
@@ -164,7 +164,7 @@ func (j *snapshotJob) awaitReplica(ctx context.Context, before core.Protection, 
 		return apiv1.Failure(apiv1.CodeFailed, command.SeeExplain(j.guest), "%s is not protected again yet", j.guest)
 	}
 	_, err := j.AwaitGuest(ctx, before, unprotected, func(p apiv1.ProtectionStatus) (bool, error) {
-		if p.Phase == core.Lost {
+		if p.Phase == core.Lost && p.Generation > before.Generation {
 			return true, unprotected(p.Protection)
 		}
 		return p.Phase == core.Protected && p.Generation > before.Generation, nil
