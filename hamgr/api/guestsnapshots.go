@@ -17,13 +17,14 @@ func (s *Server) snapshotHost(p core.Protection) (string, error) {
 	if p.Function {
 		return "", apiv1.CheckRunning(p)
 	}
-	if err := s.Cluster.State().Understood(core.Command{Kind: core.SnapshotRequested}); err != nil {
-		return "", err
+	st := s.Cluster.State()
+	if err := st.Understood(core.Command{Kind: core.SnapshotRequested}); err != nil {
+		return "", olderHost(err)
 	}
-	host := cmp.Or(p.ImagesOn(), p.Primary)
-	if state := s.stateOf(host); state != alive {
+	host := cmp.Or(st.WithoutRemovedHosts().Protections[p.Domain].ImagesOn(), p.Primary)
+	if len(s.reached(st, []string{host})) == 0 {
 		return "", apiv1.Failure(apiv1.CodeConflict, "try again when "+host+" is back",
-			"the images and the snapshots of %s are on %s, which is %s", p.Domain, host, state)
+			"the images and the snapshots of %s are on %s, which is %s", p.Domain, host, s.stateOf(host))
 	}
 	return host, nil
 }

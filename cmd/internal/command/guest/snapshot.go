@@ -21,8 +21,7 @@ so virsh and virt-manager show them on that host, and they are lost with it. The
 Except for list, the commands first move the guest to that host. The guest has no replica while they run.`,
 		Example: "  hamgr snapshot create web1 before-update\n  hamgr snapshot revert web1 before-update",
 	}
-	c.AddCommand(a.snapshotCreate(), a.snapshotList(), a.snapshotRevert(), a.snapshotDelete())
-	return c
+	return command.Group(c, a.snapshotCreate(), a.snapshotList(), a.snapshotRevert(), a.snapshotDelete())
 }
 
 func (a *app) snapshotCreate() *cobra.Command {
@@ -37,6 +36,12 @@ them. The guest agent freezes the file systems for that. A snapshot that libvirt
 		Example:           `  hamgr snapshot create web1 before-update --description "Debian 13.2"`,
 		ValidArgsFunction: a.CompleteOneProtected,
 	})
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if j.freezeTimeout < time.Second || j.freezeTimeout > apiv1.MaxFreezeTimeout {
+			return apiv1.Failure(apiv1.CodeBadRequest, "", "--freeze-timeout must be between 1s and 1h")
+		}
+		return nil
+	}
 	f := c.Flags()
 	f.StringVar(&j.request.Description, "description", "", "a `text` to keep with the snapshot")
 	f.StringVar(&j.request.Freeze, "freeze", apiv1.FreezeAuto,
