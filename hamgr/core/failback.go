@@ -10,8 +10,8 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// A failback is the automatic return of a guest to its preferred host, which it has left for a clean shutdown. This file
-// records failbacks, and failbackdecide.go carries them out.
+// A failback is the automatic return of a guest to the host that it has left for a clean shutdown, if that is its
+// preferred host or has its own images. This file records failbacks, and failbackdecide.go carries them out.
 //
 //	         Command.Displaced           Command.Failback           protected on that host
 //	none ----------------------> pending ----------------> started ------------------------> none
@@ -26,9 +26,9 @@ import (
 // failbackLevel is the first level with failbacks.
 const failbackLevel = 15
 
-// Failback describes a guest's automatic return after a shutdown of its preferred host. It is zero if there is none.
+// Failback describes a guest's automatic return after a shutdown of its host. It is zero if there is none.
 type Failback struct {
-	Host     string `json:"host"`               // the preferred host
+	Host     string `json:"host"`               // the host that it has left
 	Started  bool   `json:"started,omitempty"`  // the guest is moving there, or has no new replica yet
 	WhyNot   string `json:"why_not,omitempty"`  // why the return was cancelled
 	Reported bool   `json:"reported,omitempty"` // an event has recorded WhyNot
@@ -163,7 +163,7 @@ func (p Protection) failbackAfter(c Command, before State) Failback {
 	f, was := p.Failback, before.Protections[c.Domain]
 	displaced := c.Displaced && before.Nodes[p.Primary].onlyShutsDown() // It may have been drained since the decision.
 	switch {
-	case displaced && p.Primary == p.HomeHost():
+	case displaced && !f.pending():
 		return Failback{Host: p.Primary}
 	case f.Host == "":
 		return f
@@ -191,12 +191,28 @@ func (p Protection) failbackAfter(c Command, before State) Failback {
 		}
 	}
 
-	if p.HomeHost() != f.Host {
-		if f.cancel("its preferred host has changed"); f.Reported {
+	if c.movesDisks() {
+		f.cancel("its disks were moved on " + p.Primary)
+	}
+	if home := p.HomeHost(); home != f.Host {
+		if home != was.HomeHost() {
+			f.cancel("its preferred host has changed")
+		}
+		if f.Reported { // hamgr balance would not move it there.
 			return Failback{}
 		}
 	}
 	return f
+}
+
+// movesDisks reports whether c records that an operator has given the guest new own images.
+func (c Command) movesDisks() bool {
+	for _, o := range c.Origins {
+		if o.MovedFrom != "" {
+			return true
+		}
+	}
+	return false
 }
 
 func (n Node) onlyShutsDown() bool { return n.Stopping && !n.Drained }

@@ -628,3 +628,285 @@ func TestWaitingFailbacksAreQuiet(t *testing.T) {
 	}
 	wantEqual(t, "examined guests", len(NewAgenda(s).concerned(v)), 8)
 }
+
+// keepsImages records that g1 runs from its own image on a host. With from, its disk has just been moved there.
+func (c rebootingCluster) keepsImages(host, from string) {
+	report := map[string]Origin{"vda": {Host: host, Path: "/images/" + host, Format: "qcow2", MovedFrom: from}}
+	c.commit("g1", Command{Kind: ImagesRecorded, ImageHost: &ImageHost{Name: host}, Origins: report})
+}
+
+// awayFromPreferred has g1 on h1, with its own images, although it prefers another host.
+func awayFromPreferred(t *testing.T, preferred string) rebootingCluster {
+	c := newRebootingCluster(t, Order{Domain: "g1", Prefer: preferred})
+	c.keepsImages("h1", "")
+	return c
+}
+
+func (c rebootingCluster) wantOn(host string) {
+	c.Helper()
+	c.pass(3 * testReturnAfter)
+	if p := c.guest(); p.Primary != host || p.Phase != Protected || p.Failback != (Failback{}) {
+		c.Errorf("got g1 %s on %s with %+v, want it protected on %s", p.Phase, p.Primary, p.Failback, host)
+	}
+}
+
+func TestGuestReturnsToItsOwnImages(t *testing.T) {
+	for _, preferred := range []string{"h2", "h3"} {
+		c := awayFromPreferred(t, preferred)
+		for _, host := range []string{"h1", "h2", "h3"} {
+			c.reboot(host)
+			c.pass(10 * time.Second)
+		}
+		c.wantOn("h1")
+		wantEqual(t, "the preferred host", c.guest().HomeHost(), preferred)
+
+		c.reboot("h1")
+		c.reboot("h2")
+		c.wantOn("h1")
+	}
+}
+
+func TestGuestDoesNotReturnToItsOwnImages(t *testing.T) {
+	c := awayFromPreferred(t, "h2")
+	c.commit("g1", Command{Kind: Move})
+	c.wantOn("h2")
+	c.reboot("h2")
+	c.wantOn("h2")
+
+	c = awayFromPreferred(t, "h2")
+	c.change("g1", func(p *Protection) { p.Destination = "h2" })
+	c.reboot("h1")
+	c.wantOn("h2")
+
+	c = awayFromPreferred(t, "h3")
+	c.reboot("h1")
+	c.commit("g1", Command{Kind: Change, Options: &Options{Prefer: new("h2")}})
+	c.wantSkipped("its preferred host has changed")
+	c.wantOn("h2")
+
+	c = awayFromPreferred(t, "h3")
+	c.reboot("h1")
+	c.change("g1", func(p *Protection) { p.Origins = nil })
+	c.wantSkipped("h1 no longer has its images")
+}
+
+func TestPreferringTheHostOfAFailbackKeepsIt(t *testing.T) {
+	c := awayFromPreferred(t, "h3")
+	c.reboot("h1")
+	c.commit("g1", Command{Kind: Change, Options: &Options{Prefer: new("h1")}})
+	c.wantOn("h1")
+}
+
+func TestMoveOfTheDisksCancelsAFailback(t *testing.T) {
+	c := displacedCluster(t)
+	c.keepsImages("h2", "")
+	wantEqual(t, "after another report", c.guest().Failback, Failback{Host: "h1"})
+	c.keepsImages("h2", "/copy")
+	c.wantSkipped("its disks were moved on h2")
+
+	c.reboot("h2")
+	c.wantOn("h2")
+}
+
+func TestCancelledFailbackEndsItsTransfer(t *testing.T) {
+	for why, happen := range map[string]func(c rebootingCluster){
+		"h1 or its daemon has failed": func(c rebootingCluster) { c.boot("h1") },
+		"return_after is off":         func(c rebootingCluster) { c.view.ReturnAfter = 0 },
+		"/srv/other":                  func(c rebootingCluster) { c.part("h1", HealthFull) },
+		"preferred host has changed": func(c rebootingCluster) {
+			c.commit("g1", Command{Kind: Change, Options: &Options{Prefer: new("h2")}})
+		},
+	} {
+		t.Run(why, func(t *testing.T) {
+			c := displacedCluster(t)
+			c.commit("g1", Command{Kind: ShutDown})
+			c.change("g1", func(p *Protection) { p.Spare.Complete = true })
+			c.pass(testReturnAfter + time.Second)
+			wantEqual(t, "transfers", c.count("g1", MoveOff), 1)
+			c.wantDecided()
+			happen(c)
+			for _, cmd := range Decide(c.State, c.view) {
+				c.commit(cmd.Domain, cmd)
+			}
+			c.wantSkipped(why)
+		})
+	}
+}
+
+func TestGuestThatWaitsForAnotherHostHoldsUpNobody(t *testing.T) {
+	c := dueCluster(t, Order{Domain: "g1", AntiAffinity: "web"}, Order{Domain: "g2", AntiAffinity: "db"}, Order{Domain: "g3"})
+	c.addHost("h4")
+	c.startSync(Order{Domain: "mate", AntiAffinity: "web", Home: "h4"}, "h1", "h3")
+	c.startSync(Order{Domain: "stranger", Home: "h4"}, "h1", "h3")
+	for _, name := range []string{"mate", "stranger"} {
+		c.change(name, func(p *Protection) { p.Failback.Host = "h4" })
+	}
+	c.host(Drain, Node{Name: "h4", Leaving: true})
+	c.setDown("h4")
+	c.wantReturned("g2", "g3")
+	wantEqual(t, "the guest that waits", c.guest().Failback, Failback{Host: "h1"})
+	c.boot("h4")
+	c.wantReturned("g1", "mate", "stranger")
+}
+
+func TestOrderOfAFailbackQueue(t *testing.T) {
+	guest := func(name, group, primary, host string, phase Phase) Protection {
+		var p Protection
+		p.Domain, p.AntiAffinity, p.Primary, p.Failback.Host, p.Phase = name, group, primary, host, phase
+		return p
+	}
+	s := State{Nodes: map[string]Node{"due": {FailbackAt: siteTime}, "down": {Leaving: true}}, Protections: map[string]Protection{}}
+	want := []string{"f", "g", "e", "a", "b", "c"}
+	for _, p := range []Protection{
+		guest("a", "web", "h2", "h1", Protected), guest("web", "web", "h1", "down", Protected),
+		guest("b", "", "down", "h1", Off), guest("c", "", "h2", "h1", Solo), guest("e", "", "h2", "h1", Off),
+		guest("f", "db", "h2", "h1", Protected), guest("db", "db", "h1", "due", Protected),
+		guest("g", "", "h2", "h1", Protected), guest("stranger", "", "h1", "down", Protected),
+	} {
+		s.Protections[p.Domain] = p
+	}
+	for _, name := range want {
+		wantEqual(t, "the first guest", failbackQueues(s)["h1"].Domain, name)
+		delete(s.Protections, name)
+	}
+}
+
+// decider returns the leader's working memory for the present state.
+func (c rebootingCluster) decider() *decider {
+	d := &decider{state: c.State, view: c.view, nodes: map[string]*host{}}
+	d.placed()
+	return d
+}
+
+func TestWhatCountsAsPlannedWork(t *testing.T) {
+	c := dueCluster(t)
+	c.host(Drain, Node{Name: "h1"})
+	was := c.guest()
+	for name, r := range map[string]struct {
+		change func(p *Protection)
+		want   bool
+	}{
+		"a move":                   {func(p *Protection) { p.Destination = "h3" }, true},
+		"a handover":               {func(p *Protection) { p.Moving = true }, true},
+		"a transfer":               {func(p *Protection) { p.Transfer.Host = "h3" }, true},
+		"a drain":                  {func(p *Protection) { p.Primary = "h1" }, true},
+		"a lost replica":           {func(p *Protection) { p.Phase, p.Since = Solo, c.view.Now }, true},
+		"a replica lost long ago":  {func(p *Protection) { p.Phase = Solo }, false},
+		"a recent shutdown":        {func(p *Protection) { p.Phase, p.Since = Off, c.view.Now }, false},
+		"off, on the drained host": {func(p *Protection) { p.Phase, p.Primary = Off, "h1" }, false},
+	} {
+		c.Protections["g1"] = was
+		c.change("g1", r.change)
+		wantEqual(t, name, c.decider().plannedWorkRuns(), r.want)
+	}
+}
+
+func TestReadinessForAFailback(t *testing.T) {
+	c := dueCluster(t, Order{Domain: "g1", AntiAffinity: "web"}, Order{Domain: "g2"}, Order{Domain: "g3"})
+	names := []string{"m1", "m2", "m3", "m4", "m5", "m6", "m7", "m8", "m9"}
+	for _, name := range names {
+		c.startSync(Order{Domain: name, AntiAffinity: "web"}, "h3", "h2")
+	}
+	c.change("m1", func(p *Protection) { p.Failback.Host = "h2" })
+	d, p := c.decider(), c.guest()
+	var mates []string
+	for _, other := range d.groupMates(p) {
+		mates = append(mates, other.Domain)
+	}
+	wantEqual(t, "the group", fmt.Sprint(mates), fmt.Sprint(names))
+	wantEqual(t, "mates without a group", len(d.groupMates(c.Protections["g2"])), 0)
+	wantEqual(t, "ready while a mate waits on a third host", d.isReadyForFailback(p), true)
+
+	p.Phase = Off
+	wantEqual(t, "ready while off", d.isReadyForFailback(p), true)
+	p.Booted = true
+	wantEqual(t, "ready before its autostart", d.isReadyForFailback(p), false)
+}
+
+func TestOnlyAGuestThatRunsNeedsMemoryToReturn(t *testing.T) {
+	c := dueCluster(t)
+	c.view.MemoryFree = map[string]uint64{"h1": 0}
+	p := c.guest()
+	p.Memory = gib
+	for phase, want := range map[Phase]bool{Protected: true, Off: false} {
+		p.Phase = phase
+		refusal, _ := c.decider().askPreferredHost(p)
+		wantEqual(t, "refused while "+string(phase), refusal != "", want)
+	}
+}
+
+func TestOutdatedSurveyCancelsNoFailback(t *testing.T) {
+	c := dueCluster(t)
+	c.view.Survey = func(host string) (Survey, bool) {
+		return Survey{QEMU: map[bool]string{true: "11.0.0", false: "10.0.0"}[host == "h1"]}, host != "h1"
+	}
+	c.wantDecided()
+}
+
+func TestInstalledQEMUCountsAfterAMove(t *testing.T) {
+	c := newRebootingCluster(t)
+	v := c.view.WithInstalledQEMU(c.State, func(host string) string {
+		return map[bool]string{true: "10.0.0", false: "11.0.0"}[host == "h3"]
+	})
+	refused := func(primary string, mode Mode) bool {
+		p := c.guest()
+		p.Primary, p.Mode = primary, mode
+		why, _ := v.Unfit(p, "h3")
+		return why != ""
+	}
+	wantEqual(t, "refused after a move", refused("h2", Buffer), true)
+	wantEqual(t, "refused without a move", refused("h1", Buffer), false)
+	wantEqual(t, "refused in restart mode", refused("h2", ModeRestart), false)
+}
+
+func TestStepsOfAFailback(t *testing.T) {
+	c := seedingCluster(t)
+	wantEqual(t, "the cause", c.log[len(c.log)-1].Cause, "it returns to h1 after that host's shutdown")
+	p := c.guest()
+	p.NeedsReboot = "a device"
+	wantEqual(t, "why it ends before its replica is there", c.decider().failbackMustEnd(p), "")
+	p.Destination = ""
+	wantEqual(t, "why it ends without a move", c.decider().failbackMustEnd(p), "")
+	for !c.guest().Moving {
+		c.pass(time.Second)
+	}
+	c.commit("g1", Command{Kind: Trouble})
+	wantEqual(t, "during the handover", c.guest().Failback, Failback{Host: "h1", Started: true})
+
+	c = seedingCluster(t)
+	c.commit("g1", Command{Kind: FailOver})
+	wantEqual(t, "started after a failover", c.guest().Failback.Started, false)
+
+	c = newRebootingCluster(t)
+	c.host(Drain, Node{Name: "h1", Leaving: true})
+	c.commit("g1", Command{Kind: Move, Displaced: true})
+	c.host(RegisterNode, Node{Name: "h1", ID: "h1", Addr: "h1", RunID: c.Nodes["h1"].RunID, Problem: "a setting"})
+	wantEqual(t, "after a registration during the shutdown", c.guest().Failback, Failback{Host: "h1"})
+	c.commit("g1", Command{Kind: GoSolo})
+	wantEqual(t, "when it stays without a replica", c.guest().Failback, Failback{})
+}
+
+func TestCancellationKeepsTheTermsOfAMove(t *testing.T) {
+	c := seedingCluster(t)
+	c.commit("g1", Command{Kind: Change, Options: &Options{Prefer: new("h2")}})
+	wantEqual(t, "the limit of its own move", c.guest().Move.Limited, true)
+
+	c = dueCluster(t)
+	c.change("g1", func(p *Protection) { p.NeedsReboot, p.Move.Limited = "a device", true })
+	c.commit("g1", Command{Kind: FailbackSkipped})
+	wantEqual(t, "an operator's move waits", c.guest().moveNeedsReboot(), true)
+}
+
+func TestOtherHostsLeaveFailbacksAlone(t *testing.T) {
+	c := dueCluster(t)
+	before := c.Protections
+	c.boot("h3")
+	wantEqual(t, "the guests are not copied", fmt.Sprintf("%p", c.Protections), fmt.Sprintf("%p", before))
+	wantEqual(t, "the failback that is shown", c.WithoutRemovedHosts().Protections["g1"].Failback, Failback{Host: "h1"})
+}
+
+func TestKindsThatOnlyReport(t *testing.T) {
+	for kind, want := range map[Kind]bool{Together: true, Apart: true, FailbackSkipped: true, Move: false} {
+		wantEqual(t, string(kind), kind.onlyReports(), want)
+	}
+}

@@ -34,8 +34,11 @@ func (v View) survey(host string) (Survey, bool) {
 func (d *decider) leaveForShutdown(p Protection) decision {
 	next := d.leaveDrained(p, p.Primary+" is shutting down")
 	enabled := d.view.ReturnAfter > 0 && d.state.Level() >= failbackLevel
-	next.Displaced = enabled && d.host(p.Primary).onlyShutsDown() && !p.Function
-	if next.Displaced && p.Primary == p.HomeHost() {
+	// A move that an operator has requested is not undone. Apply must not read the images' host, which a node forgets
+	// while it runs an older release.
+	belongsHere := p.Primary == cmp.Or(p.Prefer, p.homeAfterEvacuation()) || p.Primary == p.ImagesOn() && p.Destination == ""
+	next.Displaced = enabled && d.host(p.Primary).onlyShutsDown() && !p.Function && (belongsHere || p.Failback.pending())
+	if next.Displaced && !p.Failback.pending() {
 		next.Cause += ", and the guest will return afterwards"
 	}
 	return next
@@ -44,14 +47,25 @@ func (d *decider) leaveForShutdown(p Protection) decision {
 // failbackQueues returns the first guest of each host's queue. Cancellations come first, and then the guests in the
 // order in which they are likely to be ready, so that none holds up the others.
 func failbackQueues(s State) map[string]Protection {
-	rank := func(p *Protection) int {
-		return slices.Index([]bool{p.Failback.WhyNot != "", p.Phase == Protected, p.Phase == Off, true}, true)
-	}
-	queues := map[string]Protection{}
-	for _, p := range s.Protections {
+	var queued []string
+	occupied := map[[2]string]bool{} // by group and host: a member is there until its own host is back
+	for name, p := range s.Protections {
 		if !p.Failback.isQueued() {
 			continue
 		}
+		queued = append(queued, name)
+		if p.AntiAffinity != "" && s.Nodes[p.Failback.Host].FailbackAt.IsZero() {
+			occupied[[2]string{p.AntiAffinity, p.Primary}] = true
+		}
+	}
+
+	rank := func(p *Protection) int {
+		free := !occupied[[2]string{p.AntiAffinity, p.Failback.Host}] && !s.Nodes[p.Primary].Leaving
+		return slices.Index([]bool{p.Failback.WhyNot != "", free && p.Phase == Protected, free && p.Phase == Off, true}, true)
+	}
+	queues := map[string]Protection{}
+	for _, name := range queued {
+		p := s.Protections[name]
 		first, known := queues[p.Failback.Host]
 		if !known || cmp.Or(cmp.Compare(rank(&p), rank(&first)), cmp.Compare(p.Domain, first.Domain)) < 0 {
 			queues[p.Failback.Host] = p
@@ -92,6 +106,8 @@ func (d *decider) whyNoFailback(p Protection) string {
 		return p.Failback.WhyNot
 	case d.view.ReturnAfter == 0:
 		return "return_after is off"
+	case p.Failback.Host != p.HomeHost() && p.Failback.Host != p.ImagesOn():
+		return p.Failback.Host + " no longer has its images"
 	case !due.IsZero() && d.view.Now.Sub(due) > failbackPatience:
 		return "it could not move for a week"
 	}
@@ -226,12 +242,11 @@ func (d *decider) askPreferredHost(p Protection) (refusal string, answered bool)
 
 // planFailback says why hamgr balance would leave the guest where it is, or without a replica. Otherwise it returns "".
 func (d *decider) planFailback(p Protection) (obstacle string, answered bool) {
-	guests := []Protection{p}
-	for _, other := range d.groupMates(p) {
-		if !other.Failback.pending() { // It stays, and counts only for anti-affinity.
-			other.Prefer = other.Primary
+	guests := append([]Protection{p}, d.groupMates(p)...)
+	for i, g := range guests {
+		if guests[i].Prefer = g.Failback.Host; !g.Failback.pending() { // It stays, and counts only for anti-affinity.
+			guests[i].Prefer = g.Primary
 		}
-		guests = append(guests, other)
 	}
 	if why := BalanceExcept(guests, d.failbacksAreDue, nil)[0].Obstacle; why != "" {
 		return why, true
@@ -261,5 +276,14 @@ func (d *decider) failbackMustEnd(p Protection) string {
 	case p.Destination == p.Backup && d.moveNeeds(p) != Harm{}:
 		return "it would be left without a replica"
 	}
-	return cmp.Or(d.whyNoFailback(p), d.whyNotHealthy(p.Destination), d.state.WhyNotMoveTo(p, p.Destination))
+	return cmp.Or(d.whyFailbackStops(p), d.state.WhyNotMoveTo(p, p.Destination))
+}
+
+// whyFailbackStops says why a failback that has started must not continue, whether its guest runs or not. Otherwise it
+// returns "".
+func (d *decider) whyFailbackStops(p Protection) string {
+	if !p.Failback.Started {
+		return ""
+	}
+	return cmp.Or(d.whyNoFailback(p), d.whyNotHealthy(p.Failback.Host))
 }

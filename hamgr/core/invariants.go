@@ -106,9 +106,6 @@ var guestRules = []rule[*Protection]{
 	{"a failback names its host", func(p *Protection) bool {
 		return p.Failback == Failback{} || p.Failback.Host != ""
 	}},
-	{"a pending failback leads to the preferred host", func(p *Protection) bool {
-		return !p.Failback.pending() || p.Failback.Host == p.HomeHost()
-	}},
 	{"a seed belongs to a protected guest, and is on a third host", func(p *Protection) bool {
 		third := p.Seed.Host != "" && p.Seed.Host != p.Primary && p.Seed.Host != p.Backup
 		return p.Seed == SeedState{} || p.Phase == Protected && third

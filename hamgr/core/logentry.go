@@ -109,8 +109,9 @@ type Command struct {
 	NeedsReboot bool `json:"needs_reboot,omitempty"`
 	// Rescue, for Move, means that the leader withdraws the move if it no longer helps.
 	Rescue bool `json:"rescue,omitempty"`
-	// Displaced, for Move, means that the only reason is a clean shutdown of the primary. Failback marks the commands
-	// that start, continue and cancel the move back; see failback.go.
+	// Displaced, for Move, means that the only reason is a clean shutdown of the primary, and that the guest is to return:
+	// to that host, unless it already waits for another. Failback marks the commands that start, continue and cancel
+	// the move back; see failback.go.
 	Displaced bool `json:"displaced,omitempty"`
 	Failback  bool `json:"failback,omitempty"`
 

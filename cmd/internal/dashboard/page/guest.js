@@ -76,8 +76,8 @@ function verified({verified: v, disks}) {
 const withoutSecrets = (url) => url.replace(/:\/\/[^/?#]*@/, '://xxxxx@').replace(/\?.*/, '?xxxxx');
 
 // wayBack says how a guest gets back to its preferred host.
-function wayBack(failback) {
-  if (failback && !failback.why_not) return ' (it returns there automatically)';
+function wayBack(failback, preferred) {
+  if (failback?.host === preferred && !failback.why_not) return ' (it returns there automatically)';
   return ' (run hamgr balance to move it back)';
 }
 
@@ -97,7 +97,7 @@ function options(p) {
     ['Anti-affinity', p.anti_affinity && say`group ${p.anti_affinity}`],
     [
       'Preferred host',
-      preferred && [toHost(preferred), preferred !== p.primary && wayBack(p.failback)],
+      preferred && [toHost(preferred), preferred !== p.primary && wayBack(p.failback, preferred)],
     ],
     ['Starts after', p.after && p.after.flatMap((name, i) => [i > 0 && ', ', toGuest(name)])],
     ['Last rehearsal', p.rehearsal_failed ? 'failed' : p.rehearsed && ['passed at ', when(p.rehearsed)]],
