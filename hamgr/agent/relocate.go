@@ -192,8 +192,11 @@ func (a *Agent) removeRelocated(ctx context.Context, guest string, d apiv1.Moved
 	a.retireOwn(ctx, guest, d)
 
 	p := a.node.Cluster.State().Protections[guest]
-	from := map[string]string{d.Target: cmp.Or(p.Origins[d.Target].Path, d.From)}
-	if err := a.node.ReportMoved(ctx, guest, p.UUID, from); err != nil {
+	from := cmp.Or(p.Origins[d.Target].Path, d.From)
+	if d.Kept { // It may be another disk, which has been attached since the last session.
+		from = d.From
+	}
+	if err := a.node.ReportMoved(ctx, guest, p.UUID, map[string]string{d.Target: from}); err != nil {
 		a.node.Log.Warn("the guest's images on other hosts may not be retired", "domain", guest, "err", err)
 	}
 }

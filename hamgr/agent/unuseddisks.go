@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -100,7 +101,7 @@ func (a *Agent) LeftBehind(ctx context.Context, guest string) (list []apiv1.Left
 		maps.DeleteFunc(images, func(target string, origin core.Origin) bool {
 			o := own[target]
 			unreported := origin.Host == "" && o.Is(origin.Path) && (p.CopyShared || !o.Shared)
-			return origin.Host != a.node.Name && !unreported || o.Check(ctx).State == storageid.Gone
+			return origin.Host != a.node.Name && !unreported || isDeleted(ctx, origin, o)
 		})
 		l := apiv1.ImagesLeftBehind(a.node.Name, name, images)
 		if l.Snapshots = snapshots[p.UUID]; len(l.Images)+len(l.Snapshots) > 0 {
@@ -108,6 +109,16 @@ func (a *Agent) LeftBehind(ctx context.Context, guest string) (list []apiv1.Left
 		}
 	}
 	return list, nil
+}
+
+// isDeleted reports whether a disk's image on this host is known to be gone. The record o ends with the image, or when
+// the disk is detached, but the origin remains.
+func isDeleted(ctx context.Context, origin core.Origin, o image.Own) bool {
+	if o.IsAside {
+		return o.Check(ctx).State == storageid.Gone
+	}
+	_, err := storageid.Identify(ctx, origin.Path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 func (a *Agent) setAsideImages(ctx context.Context, g diskstore.Guest, record image.OwnRecord, s core.State,

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -131,10 +132,29 @@ func TestImageIsRetiredByAMoveOnAnotherHost(t *testing.T) {
 			t.Errorf("%+v: got %q, want %q", origin, got, want)
 		}
 	}
+
+	for name, change := range map[string]func(*image.Own){
+		"it is retired":     func(o *image.Own) { o.Retired = true },
+		"it is unfit":       func(o *image.Own) { o.Unfit = "it is encrypted" },
+		"it is unprotected": func(*image.Own) { l.unprotect(func(*core.Ended) {}) },
+	} {
+		l.setOrigins("h2", nil)
+		o := own["vda"]
+		change(&o)
+		_, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, o, l.cluster.state)
+		if !strings.HasPrefix(why, "it is outdated; ") {
+			t.Errorf("%s: got %q, want no promise of a return", name, why)
+		}
+	}
 }
 
 func TestHostListsWhatStaysBehind(t *testing.T) {
 	l := newLeftImage(t)
+	cancelled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := l.a.LeftBehind(cancelled, ""); err == nil {
+		t.Error("got no error before the agent's start")
+	}
 	close(l.a.ready)
 	want := func(guest, want string) {
 		t.Helper()
@@ -147,11 +167,11 @@ func TestHostListsWhatStaysBehind(t *testing.T) {
 			t.Errorf("got %q and %v, want %q", got, err, want)
 		}
 	}
-	l.setOrigins("h2", map[string]core.Origin{"vda": {Path: l.path, Host: "h2"}, "vdb": {Path: "/b"}})
+	l.setOrigins("h2", map[string]core.Origin{"vda": {Path: l.path, Host: "h2"}, "vdb": {Path: "pool/b"}})
 	want("", "")
-	l.setOrigins("h2", map[string]core.Origin{"vda": {Path: l.path}, "vdb": {Path: "/b", Host: "h1"}})
-	want("", "h1 web1 "+l.path+" /b")
-	want("web1", "h1 web1 "+l.path+" /b")
+	l.setOrigins("h2", map[string]core.Origin{"vda": {Path: l.path}, "vdb": {Path: "pool/b", Host: "h1"}, "vdc": {Path: l.path + "2", Host: "h1"}})
+	want("", "h1 web1 "+l.path+" pool/b")
+	want("web1", "h1 web1 "+l.path+" pool/b")
 	want("web2", "")
 
 	l.must(l.a.node.Libvirt.WithDomain(t.Context(), "web1", "take a snapshot of", func(d *libvirt.Domain) error {
@@ -160,13 +180,19 @@ func TestHostListsWhatStaysBehind(t *testing.T) {
 			return err
 		}
 		defer snapshot.Free()
-		want("", "h1 web1 "+l.path+" /b before")
+		want("", "h1 web1 "+l.path+" pool/b before")
 		return snapshot.Delete(0)
 	}))
 
 	l.wantAside(true)
+	want("", "h1 web1 "+l.path+" pool/b")
 	l.must(os.Remove(l.path + ".hamgr-base"))
-	want("", "h1 web1 /b")
+	want("", "h1 web1 pool/b")
+	l.wantAside(true) // This ends the record.
+	l.setOrigins("h2", map[string]core.Origin{"vda": {Path: l.path, Host: "h1"}})
+	want("", "")
+	l.must(os.MkdirAll(filepath.Dir(l.recordFile()), 0o700))
+	l.must(os.WriteFile(l.recordFile(), nil, 0o600))
 	l.breakPath(l.recordFile())
 	if got, err := l.a.LeftBehind(t.Context(), ""); err == nil {
 		t.Errorf("got %+v without the record, want an error", got)
@@ -194,11 +220,85 @@ func TestDiskFromAnotherHostIsAProblemOnlyBesideTheOtherImages(t *testing.T) {
 		"the others were added": {core.Origin{Path: l.path, Host: "h1", Added: true}, elsewhere, "vdb.raw", false},
 		"those are retired":     {core.Origin{Path: l.path, Host: "h1", Retired: true}, elsewhere, "vdb.raw", false},
 	} {
-		l.define(fileDisk(l.path) + strings.Replace(fileDisk(l.a.node.DiskDir+"/web1/4/"+c.file), "vda", "vdb", 1))
+		l.define(fileDisk(l.path) + strings.ReplaceAll(fileDisk(l.a.node.DiskDir+"/web1/4/"+c.file), "vda", "vdb"))
 		l.setOrigins("h1", map[string]core.Origin{"vda": c.vda, "vdb": c.vdb})
 		got, err := l.a.copyProblem(t.Context(), "web1", oldUUID)
 		if err != nil || strings.Contains(got, "hamgr disks web1 --move "+filepath.Dir(l.path)+" --disk vdb") != c.want {
 			t.Errorf("%s: got %q and %v, want the remedy: %t", name, got, err, c.want)
 		}
+	}
+}
+
+func TestImageBelowASharedOverlayDoesNotStayBehind(t *testing.T) {
+	l := newLeftImage(t)
+	close(l.a.ready)
+	info, err := l.a.node.Libvirt.Inspect(t.Context(), "web1")
+	l.must(err)
+	l.a.node.RecordOwn(t.Context(), info, []image.Disk{{Target: "vda", Shared: "NFS", Image: image.Image{Path: l.path, Format: "raw"}}})
+	for _, copied := range []bool{false, true} {
+		l.protect(func(p *core.Protection) {
+			p.CopyShared, p.Origins = copied, map[string]core.Origin{"vda": {Path: l.path}}
+		})
+		if got, err := l.a.LeftBehind(t.Context(), ""); (len(got) > 0) != copied || err != nil {
+			t.Errorf("got %+v and %v, want the image: %t", got, err, copied)
+		}
+	}
+}
+
+func TestCopyIsNoProblemBesideAFormerImage(t *testing.T) {
+	l := newLeftImage(t)
+	onCopy := fileDisk(l.a.node.DiskDir + "/web1/4/vda.raw")
+	want := func(disks string, origins map[string]core.Origin, want string) {
+		t.Helper()
+		l.define(disks)
+		l.setOrigins("h1", origins)
+		got, err := l.a.copyProblem(t.Context(), "web1", oldUUID)
+		if err != nil || (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%+v: got %q and %v, want %q", origins, got, err, want)
+		}
+	}
+	want(onCopy, map[string]core.Origin{"vda": {Path: l.path, Host: "h2"}}, "")
+
+	// A disk without a problem does not hide the next one.
+	elsewhere, vdb := core.Origin{Path: "/b", Host: "h2"}, strings.NewReplacer("vda", "vdb")
+	want(vdb.Replace(onCopy)+onCopy, map[string]core.Origin{"vda": {Path: l.path}, "vdb": elsewhere}, "instead of its own image")
+	// The state does not yet show that the disk has an image here.
+	want(fileDisk(l.path)+vdb.Replace(fileDisk("/new.raw")), map[string]core.Origin{"vda": {Path: l.path, Host: "h1"}, "vdb": elsewhere}, "")
+}
+
+// reportedCluster keeps the last proposal, and answers it with err.
+type reportedCluster struct {
+	*fixedCluster
+	last core.Command
+	err  error
+}
+
+func (c *reportedCluster) Propose(_ context.Context, command core.Command) error {
+	c.last = command
+	return c.err
+}
+
+func TestMovedDiskVouchesOnlyForItsOwnFormerImage(t *testing.T) {
+	l := newLeftImage(t)
+	cluster, log := &reportedCluster{fixedCluster: l.cluster}, &strings.Builder{}
+	l.a.node.Cluster, l.a.node.Log = cluster, slog.New(slog.NewTextHandler(log, nil))
+	for name := range l.cluster.state.Nodes {
+		l.cluster.state.Nodes[name] = core.Node{Name: name, RunID: core.NewRunID("r")}
+	}
+	l.setOrigins("h1", map[string]core.Origin{"vda": {Path: "/former", Host: "h2"}})
+	for want, d := range map[string]apiv1.MovedDisk{
+		"/former":   {Target: "vda", From: l.a.node.DiskDir + "/web1/4/vda.raw", To: l.path},
+		"/attached": {Target: "vda", From: "/attached", To: l.path, Kept: true},
+	} {
+		l.a.removeRelocated(t.Context(), "web1", d)
+		if got := cluster.last.Origins["vda"]; got.MovedFrom != want || got.Path != l.path {
+			t.Errorf("got %+v, want a move from %s", got, want)
+		}
+	}
+
+	cluster.err = errors.New("no leader")
+	l.a.removeRelocated(t.Context(), "web1", apiv1.MovedDisk{Target: "vda", From: "/attached", To: l.path, Kept: true})
+	if got := strings.Count(log.String(), "may not be retired"); got != 1 {
+		t.Errorf("got the log %q, want one warning about the failed report", log)
 	}
 }
