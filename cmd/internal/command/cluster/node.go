@@ -34,8 +34,14 @@ func (a *app) node() *cobra.Command {
 // removal is the output of hamgr node remove.
 type removal struct {
 	Node       string             `json:"node"`
-	State      string             `json:"state,omitempty"`
-	DryRun     bool               `json:"dry_run,omitempty"`
+	State      string             `json:"state"`
+	LeftBehind []apiv1.LeftBehind `json:"left_behind,omitempty"`
+}
+
+// removalPlan is the output of its dry run.
+type removalPlan struct {
+	Node       string             `json:"node"`
+	DryRun     bool               `json:"dry_run"`
 	LeftBehind []apiv1.LeftBehind `json:"left_behind,omitempty"`
 }
 
@@ -55,18 +61,17 @@ remove first; hamgr manager auto then restores automatic selection.`,
 			if dryRun && err != nil {
 				return err
 			}
-			r := removal{Node: args[0], DryRun: dryRun, LeftBehind: a.LeftBehind(cmd.Context(), "", args[0])}
-			a.WarnAboutLeftBehind(r.LeftBehind)
+			left := a.LeftBehind(cmd.Context(), "", args[0])
+			a.WarnAboutLeftBehind(left)
 			if dryRun {
-				return a.Printf(r, "This was a dry run. Nothing was changed.\n")
+				return a.Printf(removalPlan{args[0], true, left}, "This was a dry run. Nothing was changed.\n")
 			}
 			// Otherwise that error does not matter. A stolen host must be removed in any case.
 			path := "/v1/nodes/" + url.PathEscape(args[0])
 			if err := a.Client().Do(cmd.Context(), http.MethodDelete, path, nil, nil); err != nil {
 				return err
 			}
-			r.State = "removed"
-			return a.Printf(r, "%s removed from the cluster\n", args[0])
+			return a.Printf(removal{args[0], "removed", left}, "%s removed from the cluster\n", args[0])
 		},
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the rules that the removal would break, and what stays behind")
