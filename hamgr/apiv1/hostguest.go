@@ -35,5 +35,5 @@ func (g HostGuest) SnapshotWarning() string {
 		return ""
 	}
 	return "the libvirt snapshots of " + g.Domain + " stay on " + g.Node + " with its current images, " +
-		"and cannot be used on another host (hamgr backup and hamgr rollback work on all hosts)"
+		"so hamgr snapshot needs that host, and moves the guest back to it (hamgr backup and hamgr rollback work on all hosts)"
 }

@@ -30,3 +30,11 @@ func TestWarningsAboutWhatStaysBehind(t *testing.T) {
 		}
 	}
 }
+
+func TestWarningAboutSnapshotsNamesTheCommand(t *testing.T) {
+	var g HostGuest
+	g.Domain, g.Node, g.Snapshots = "web1", "h1", 1
+	if got := g.SnapshotWarning(); !strings.Contains(got, "of web1 stay on h1") || !strings.Contains(got, "hamgr snapshot") {
+		t.Errorf("got %q, want the host and the command", got)
+	}
+}
