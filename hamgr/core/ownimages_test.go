@@ -130,6 +130,11 @@ func TestReportsOfImages(t *testing.T) {
 		if c.want == nil {
 			c.want = c.before
 		}
+		for range 200 { // The order in which a map is read must not matter.
+			if got := p.OriginsAfter("h2", c.report); !maps.Equal(got, c.want) {
+				t.Fatalf("%s: got %+v, want %+v", name, got, c.want)
+			}
+		}
 		for range 2 { // A report that is repeated changes nothing.
 			_, _, err := imagesRecorded(nil, &p, Command{ImageHost: &ImageHost{Name: "h2"}, Origins: c.report})
 			if err != nil || !maps.Equal(p.Origins, c.want) || p.ImagesOn() != c.on || !maps.Equal(shared, c.before) {
@@ -169,6 +174,9 @@ func TestHostOfImagesNeedsTheLevelAndAMember(t *testing.T) {
 	wantEqual(t, "the level that a new host needs", s.Needs(), MinLevel)
 
 	s.Nodes["h2"] = Node{Name: "h2", RunID: "r/14"}
+	if reflect.ValueOf(s.WithoutRemovedHosts().Protections).Pointer() != reflect.ValueOf(s.Protections).Pointer() {
+		t.Error("got a copy of all guests, although no host has been removed")
+	}
 	wantEqual(t, "the origin beside an older host", s.OriginsOn("h1", images)["vda"], Origin{Path: "/a"})
 }
 

@@ -380,3 +380,27 @@ func TestNoOverlayLiesOnAFormerImage(t *testing.T) {
 		}
 	}
 }
+
+func TestImagesInUseAreReportedOnlyFromTheGuestsDefinition(t *testing.T) {
+	const uuid = shareGuestUUID
+	h := newShareHost(t)
+	h.wantError(h.ReportMoved(t.Context(), "unprotected", "", nil), "")
+	h.edit(func(p *core.Protection) { p.UUID, p.Primary = uuid, "h1" })
+	want := func(from map[string]string, failure string) {
+		t.Helper()
+		h.proposed = nil
+		if h.wantError(h.ReportMoved(t.Context(), "g1", uuid, from), failure); len(h.proposed) > 0 {
+			t.Errorf("got %+v, want no report", h.proposed)
+		}
+	}
+	moved := map[string]string{"vda": "/b"}
+	want(moved, "") // It has no definition.
+	h.define("g1", shareCloneUUID, h.path)
+	want(moved, "")
+
+	h.Libvirt.Close()
+	want(nil, "") // A host without images does not ask libvirt.
+	if err := h.ReportMoved(t.Context(), "g1", uuid, moved); err == nil {
+		t.Error("got no error without libvirt")
+	}
+}

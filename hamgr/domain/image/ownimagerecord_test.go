@@ -300,3 +300,11 @@ func TestImageKeepsTheNamesOfAnEarlierSession(t *testing.T) {
 		}
 	}
 }
+
+func TestImageIsMovedOnOnlyByAMoveFromIt(t *testing.T) {
+	for from, want := range map[string]bool{"/web": true, "/other": false, "": false} {
+		if got := (Own{Target: "vda", Path: "/web"}).MovedOn(map[string]core.Origin{"vda": {Path: "/new", MovedFrom: from}}); got != want {
+			t.Errorf("after a move from %q: got %t, want %t", from, got, want)
+		}
+	}
+}

@@ -78,6 +78,15 @@ func TestMoveSaysWhatStaysBehind(t *testing.T) {
 	}
 
 	n := newNode(t)
+	answerLeftBehind(n, func(*apiv1.ProtectionStatus) {})
+	n.Answers["GET /v1/left-behind"] = []any{[]apiv1.LeftBehind{{Host: "h1", Domain: "web1", Images: []string{"/a"}}}}
+	if _, out, _ := n.Hamgr(t, "move", "web1", "--keep-home", "--dry-run", "-o", "json"); strings.Contains(out, "left_behind") {
+		t.Errorf("got %s for a guest that returns and has no snapshots, want nothing left behind", out)
+	}
+	n.Answers["POST /v1/protections/web1/failover"] = []any{apiv1.Failure(apiv1.CodeConflict, "", "it is busy")}
+	n.Want(t, 4, "", "it is busy", "move", "web1")
+	n.Want(t, 4, "", "it is busy", "failover", "web1", "--yes")
+
 	answerLeftBehind(n, func(p *apiv1.ProtectionStatus) { p.Backup = "" })
 	n.Answers["GET /v1/left-behind"] = []any{apiv1.Failure(apiv1.CodeFailed, "", "no answer")}
 	n.Want(t, 0, "", "stay on its hosts: no answer", "move", "web1", "--dry-run")
