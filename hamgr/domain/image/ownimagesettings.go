@@ -196,10 +196,11 @@ func (o Own) templates(ctx context.Context, format string) *etree.Element {
 	if o.setting("backingStore").NotNil().SelectElement("source") == nil {
 		return nil
 	}
-	chain, err := patiently(ctx, func() ([]Image, error) { // The storage is busy after a merge.
-		return WithTemplates(ctx, Image{Path: cmp.Or(o.Aside, o.Path), Format: format})
+	// The storage is busy after a merge. libvirt itself looks for the files that still cannot be read.
+	chain, _ := patiently(ctx, func() ([]Image, error) {
+		return readChain(ctx, Image{Path: cmp.Or(o.Aside, o.Path), Format: format})
 	})
-	if err != nil { // libvirt looks for them itself.
+	if len(chain) == 0 {
 		return nil
 	}
 	return backingStore(chain[1:])

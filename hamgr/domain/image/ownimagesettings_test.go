@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -127,6 +129,25 @@ func TestTemplatesOfAReturnedDisk(t *testing.T) {
 		if got := nameOf(disk.FindElement("backingStore/source").NotNil()); got != c.want {
 			t.Errorf("%s: got %s, want the template %q", name, disk, c.want)
 		}
+	}
+}
+
+func TestTemplatesAreListedAfterAStall(t *testing.T) {
+	dir := t.TempDir()
+	clone, template := dir+"/clone", writeImage(t, dir+"/template")
+	header := qcow2.Header{BackingFile: template, BackingFormat: "raw"}
+	must(t, os.WriteFile(clone, append(header.Bytes(), make([]byte, 512)...), 0o600))
+	o := Own{Path: clone, Settings: `<disk><backingStore><source file="` + template + `"/></backingStore></disk>`}
+
+	for _, stalled := range []string{clone, "the template of " + clone, template} {
+		synctest.Test(t, func(t *testing.T) {
+			const stall = 3 * storageid.Patience
+			_, _ = storageid.Call(t.Context(), stalled, func() (int, error) { time.Sleep(stall); return 0, nil })
+			if got := nameOf(o.templates(t.Context(), "qcow2").NotNil().SelectElement("source").NotNil()); got != template {
+				t.Errorf("%s stalls: got the template %q, want %q", stalled, got, template)
+			}
+			time.Sleep(stall)
+		})
 	}
 }
 

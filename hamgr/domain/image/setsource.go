@@ -37,6 +37,15 @@ func SetSource(disk *etree.Element, file Image, backing ...Image) {
 // WithTemplates returns the backing image of an overlay, followed by its own backing files. The list ends before one
 // that is not a local image of a known format, or that cannot be read now. libvirt then looks for the rest itself.
 func WithTemplates(ctx context.Context, backing Image) ([]Image, error) {
+	chain, err := readChain(ctx, backing)
+	if len(chain) == 0 {
+		return nil, err
+	}
+	return chain, nil
+}
+
+// readChain is WithTemplates, but also returns the error that has ended the list early.
+func readChain(ctx context.Context, backing Image) ([]Image, error) {
 	if err := FillInode(ctx, &backing); err != nil {
 		return nil, err
 	}
@@ -46,8 +55,11 @@ func WithTemplates(ctx context.Context, backing Image) ([]Image, error) {
 		below, err := storageid.Call(ctx, "the template of "+path, func() (Image, error) {
 			return asuser.Read(path, templateOf)
 		})
-		if err != nil || below.Path == "" || FillInode(ctx, &below) != nil {
-			break
+		if err != nil || below.Path == "" {
+			return chain, err
+		}
+		if err := FillInode(ctx, &below); err != nil {
+			return chain, err
 		}
 		chain, above = append(chain, below), below
 	}

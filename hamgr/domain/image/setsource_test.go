@@ -64,8 +64,8 @@ func TestDiskListsTheTemplatesOfItsBackingImage(t *testing.T) {
 			file := e.SelectElement("source").SelectAttrValue("file", "")
 			got = append(got, e.SelectElement("format").SelectAttrValue("type", "")+" "+strings.TrimPrefix(file, dir))
 		}
-		if !slices.Equal(got, want) {
-			t.Errorf("%+v: got %q, want %q", top, got, want)
+		if !slices.Equal(got, want) || len(chain) != len(want) {
+			t.Errorf("%+v: got %q from %d images, want %q", top, got, len(chain), want)
 		}
 	}
 	if _, err := WithTemplates(t.Context(), Image{Path: dir + "/missing", Format: "qcow2"}); !errors.Is(err, os.ErrNotExist) {
