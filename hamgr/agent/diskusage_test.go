@@ -9,8 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // incompressible returns data that takes its size on any file system.
@@ -94,11 +99,55 @@ func TestUnreadableCopiesAreNotTakenForFreeSpace(t *testing.T) {
 			l := newLeftImage(t)
 			l.addCopy("vda.raw", nil)
 			l.breakPath(path(l))
-			if err := l.a.addCopyUsage(t.Context(), &usageList{listed: map[string]bool{}}); err == nil {
+			if _, err := l.a.filesOfCopies(); err == nil {
 				t.Error("got no error")
 			}
 		})
 	}
+}
+
+func TestOnlyAGuestThatIsGoneMayLackItsFiles(t *testing.T) {
+	l := newLeftImage(t)
+	if list, err := l.a.filesOfGuests(t.Context(), []string{"gone", "web1"}); err != nil || len(list[len(list)-1].Paths) != 1 {
+		t.Errorf("got %+v and %v, want the image of web1", list, err)
+	}
+	l.a.node.Libvirt.Close()
+	if _, err := l.a.filesOfGuests(t.Context(), []string{"web1"}); err == nil {
+		t.Error("got no error without libvirt")
+	}
+}
+
+func TestStalledImagesCostOneWaitAndHideNoOthers(t *testing.T) {
+	dir := t.TempDir()
+	local := dir + "/local"
+	check.Must(t, os.WriteFile(local, incompressible(1), 0o600))
+	check.Must(t, os.Symlink(dir+"/web1.hamgr/data.raw", dir+"/0")) // Reading this link would hang too.
+	synctest.Test(t, func(t *testing.T) {
+		entries := []apiv1.DiskUsage{{Kind: imageKind, Paths: []string{local}}}
+		for i := range 100 {
+			path := fmt.Sprint(dir, "/", i)
+			entries = append(entries, apiv1.DiskUsage{Kind: imageKind, Paths: []string{path}})
+			go func() {
+				_, _ = storageid.Call(t.Context(), path, func() (int, error) { time.Sleep(time.Hour); return 0, nil })
+			}()
+		}
+		synctest.Wait()
+		defer time.Sleep(time.Hour)
+
+		began := time.Now()
+		list := withSizes(t.Context(), entries, map[string]bool{})
+		if took := time.Since(began); took > storageid.Patience || len(list) != len(entries) {
+			t.Fatalf("got %d entries after %v, want %d after one wait", len(list), took, len(entries))
+		}
+		if list[0].Bytes>>20 != 1 || list[0].Problem != "" {
+			t.Errorf("got %+v, want the size of the local image", list[0])
+		}
+		for _, d := range list[1:] {
+			if !strings.HasSuffix(d.Problem, storageid.ErrStalled.Error()) || len(d.Paths) != 1 {
+				t.Errorf("got %+v, want one path, and the stall as its problem", d)
+			}
+		}
+	})
 }
 
 func TestCopiesHaveSizes(t *testing.T) {

@@ -9,6 +9,6 @@ type DiskUsage struct {
 	Kind  string   `json:"kind,omitempty"`
 	Paths []string `json:"paths,omitempty"`
 	Bytes uint64   `json:"bytes"` // without volumes and network disks that are in use
-	// Problem says why the host could not be asked. That host has no other entry.
+	// Problem says why Bytes lacks some of the files. Without Domain, it says why the host could not be asked.
 	Problem string `json:"problem,omitempty"`
 }

@@ -1,6 +1,8 @@
 package image
 
 import (
+	"errors"
+	"os"
 	"slices"
 	"testing"
 
@@ -29,6 +31,22 @@ func TestGuestListsItsBackingImages(t *testing.T) {
 		}}
 		if got := listedBacking(&libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{Disks: disks}}); got != nil {
 			t.Errorf("got %q for the end of a chain, want nothing", got)
+		}
+	}
+}
+
+func TestSizeOfAnImage(t *testing.T) {
+	file := t.TempDir() + "/file"
+	must(t, os.WriteFile(file, slices.Repeat([]byte("data"), 4096), 0o600))
+	for path, want := range map[string]struct {
+		hasSize bool
+		err     error
+	}{file: {hasSize: true}, file + ".missing": {err: os.ErrNotExist}, "/dev/null": {}, "rbd://mon/pool/web1": {}} {
+		if bytes, err := SizeOf(t.Context(), path); (bytes > 0) != want.hasSize || !errors.Is(err, want.err) {
+			t.Errorf("%s: got %d bytes and %v, want %+v", path, bytes, err, want)
+		}
+		if bytes, _ := UsageOf(t.Context(), []string{path}); (bytes > 0) != want.hasSize {
+			t.Errorf("%s: got a usage of %d bytes, want %+v", path, bytes, want)
 		}
 	}
 }

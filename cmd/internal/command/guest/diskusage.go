@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,14 +28,9 @@ func showUsage(w io.Writer, list []apiv1.DiskUsage) {
 		fmt.Fprintln(w, "No host has disks of guests.")
 	}
 	var rows [][]string
-	totals, summaries := map[string]uint64{}, map[string]string{}
+	byHost := map[string][]apiv1.DiskUsage{}
 	for _, d := range list {
-		if d.Problem != "" {
-			summaries[d.Host] = fmt.Sprintf("The disks on %s are not listed: %s", d.Host, d.Problem)
-			continue
-		}
-		totals[d.Host] += d.Bytes
-		summaries[d.Host] = fmt.Sprintf("Guests use %s on %s.", mebibytes(totals[d.Host]), d.Host)
+		byHost[d.Host] = append(byHost[d.Host], d)
 		row := []string{d.Host, d.Domain, d.Kind, knownSize(d.Bytes)}
 		for _, path := range d.Paths {
 			rows, row = append(rows, append(row, path)), make([]string, len(row))
@@ -45,9 +41,28 @@ func showUsage(w io.Writer, list []apiv1.DiskUsage) {
 		command.Table(w, "HOST\tGUEST\tKIND\tSIZE\tLOCATION", rows)
 		fmt.Fprintln(w)
 	}
-	for _, host := range slices.Sorted(maps.Keys(summaries)) {
-		fmt.Fprintln(w, summaries[host])
+	for _, host := range slices.Sorted(maps.Keys(byHost)) {
+		fmt.Fprintln(w, totalUsage(host, byHost[host]))
 	}
+}
+
+// totalUsage describes the sum of a host's entries, and says if that lacks something.
+func totalUsage(host string, list []apiv1.DiskUsage) string {
+	var total uint64
+	var atLeast, problem string
+	for _, d := range list {
+		if d.Problem != "" && d.Domain == "" {
+			return fmt.Sprintf("The disks on %s are not listed: %s", host, d.Problem)
+		}
+		if d.Bytes == 0 || d.Problem != "" {
+			atLeast = "at least "
+		}
+		total, problem = total+d.Bytes, cmp.Or(problem, d.Problem)
+	}
+	if problem != "" {
+		problem = " Some sizes are unknown: " + problem
+	}
+	return fmt.Sprintf("Guests use %s%s on %s.%s", atLeast, mebibytes(total), host, problem)
 }
 
 // knownSize formats a size for a table. Volumes, network disks and files that cannot be examined have none.

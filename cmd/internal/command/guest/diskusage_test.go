@@ -27,7 +27,14 @@ func TestDisksShowsWhatUsesEachHost(t *testing.T) {
 	for want, answer := range map[string][]apiv1.DiskUsage{
 		"No host has disks of guests.|": {}, down: list[:1],
 		"HOST GUEST KIND SIZE LOCATION|h1 web1 image 3 MiB /a|- - - - /b|h1 db1 replica 2 MiB /c|h2 db1 image - /dev/vg/d||" +
-			down + "Guests use 5 MiB on h1.|Guests use 0 MiB on h2.|": list,
+			down + "Guests use 5 MiB on h1.|Guests use at least 0 MiB on h2.|": list,
+		"HOST GUEST KIND SIZE LOCATION|h1 web1 image 1 MiB /a|h1 db1 replica 2 MiB /c||" +
+			"Guests use at least 3 MiB on h1. Some sizes are unknown: it stalls|": {
+			{Host: "h1", Domain: "web1", Kind: "image", Paths: []string{"/a"}, Bytes: 1 << 20, Problem: "it stalls"}, list[2],
+		},
+		"HOST GUEST KIND SIZE LOCATION|h1 - orphan 1 MiB /a||Guests use 1 MiB on h1.|": {
+			{Host: "h1", Kind: "orphan", Paths: []string{"/a"}, Bytes: 1 << 20},
+		},
 	} {
 		n := newNode(t)
 		n.Answers["GET /v1/disk-usage"] = []any{answer}
@@ -42,6 +49,12 @@ func TestDisksShowsWhatUsesEachHost(t *testing.T) {
 	n.Want(t, 1, "", "it is broken", "disks", "--usage")
 	n.Want(t, 2, "", "takes no guest", "disks", "--usage", "web1")
 	n.Want(t, 1, "", "cannot be used together", "disks", "--usage", "--merge")
+}
+
+func TestChangesOfDisksNeedAGuest(t *testing.T) {
+	for _, flag := range []string{"--keep=h1", "--use-newest", "--keep-older", "--merge", "--move=ssd"} {
+		newNode(t).Want(t, 2, "", "", "disks", flag)
+	}
 }
 
 func TestCopiesAreShownWithTheirSizes(t *testing.T) {
