@@ -17,7 +17,10 @@ func (a *app) changeProtected(
 	cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error,
 ) error {
 	for _, option := range givenOptions(cmd, q) {
-		if option.Fixed() && !a.repeats(cmd, q, option) {
+		switch changes, err := a.changesFixed(cmd, q, option); {
+		case err != nil:
+			return unlessRenamed(err, alreadyProtected)
+		case changes:
 			return apiv1.Failure(apiv1.CodeConflict,
 				"omit the flag to change the other options, or run hamgr unprotect "+shell.Arg(q.Domain)+" first",
 				"%v, so --%s cannot be changed", alreadyProtected, option.Flag())
@@ -26,14 +29,28 @@ func (a *app) changeProtected(
 	return a.changeOptions(cmd, q, o, alreadyProtected)
 }
 
-// repeats reports whether the command line gives a fixed option the value that the guest is known to have.
-func (a *app) repeats(cmd *cobra.Command, q apiv1.ProtectRequest, option apiv1.Option) bool {
-	// A request cannot tell these values from an omitted flag, so they never conflict.
+// changesFixed reports whether the command line gives a fixed option another value than the guest has.
+func (a *app) changesFixed(cmd *cobra.Command, q apiv1.ProtectRequest, option apiv1.Option) (bool, error) {
+	if !option.Fixed() {
+		return false, nil
+	}
+	// A request cannot tell these values from an omitted flag, so Conflicts would accept them.
 	if value := cmd.Flag(option.Flag()).Value.String(); value == "" || value == "false" {
-		return false
+		return true, nil
 	}
 	now, err := a.GuestStatus(cmd.Context(), q.Domain)
-	return err == nil && !option.Conflicts(q, now.Protection)
+	if now.Shared == "" { // The option has no effect without shared disks, and the status omits it.
+		now.CopyShared = q.CopyShared
+	}
+	return option.Conflicts(q, now.Protection), err
+}
+
+// unlessRenamed returns err, or alreadyProtected if err shows that the guest is protected under another name.
+func unlessRenamed(err, alreadyProtected error) error {
+	if command.ExitCode(err) == command.ExitNotFound {
+		return alreadyProtected
+	}
+	return err
 }
 
 // changeOptions applies the options that were given on the command line, if there are any.
@@ -48,11 +65,14 @@ func (a *app) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOp
 	}
 
 	p, err := a.changeWithConsent(cmd, q.Domain, change)
-	if command.ExitCode(err) == command.ExitNotFound {
-		return alreadyProtected
+	if err != nil {
+		return unlessRenamed(err, alreadyProtected)
 	}
-	if err == nil && o.wait && change.Mode != "" {
+	if o.wait && change.Mode != "" {
 		p, err = a.waitForMode(cmd.Context(), p, change.Mode, modeTimeout)
+	}
+	if err == nil {
+		p, err = a.awaitSync(cmd.Context(), p, o)
 	}
 	if err != nil {
 		return err
@@ -69,16 +89,24 @@ func (a *app) resumeProtection(
 	now, err := a.GuestStatus(ctx, guest)
 	switch {
 	case err != nil:
-		return now.Protection, alreadyProtected
+		return now.Protection, unlessRenamed(err, alreadyProtected)
 	case !now.Alone.IsZero(): // Alone is the end of the solo period.
 		return a.endSolo(ctx, guest, o)
 	case now.Phase != core.Protected && now.Phase != core.Syncing:
 		return now.Protection, alreadyProtected
-	case now.Phase == core.Syncing && o.wait:
-		if err = a.WaitProtected(ctx, guest, o.timeout); err == nil {
-			now, err = a.GuestStatus(ctx, guest)
-		}
 	}
+	return a.awaitSync(ctx, now.Protection, o)
+}
+
+// awaitSync waits for a sync in progress, if o says so, and returns the protection after it.
+func (a *app) awaitSync(ctx context.Context, p core.Protection, o waitOptions) (core.Protection, error) {
+	if p.Phase != core.Syncing || !o.wait {
+		return p, nil
+	}
+	if err := a.WaitProtected(ctx, p.Domain, o.timeout); err != nil {
+		return p, err
+	}
+	now, err := a.GuestStatus(ctx, p.Domain)
 	return now.Protection, err
 }
 

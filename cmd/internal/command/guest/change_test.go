@@ -52,8 +52,12 @@ func TestProtectChanges(t *testing.T) {
 // A script must be able to repeat hamgr protect, whether or not the guest has been off since.
 func TestProtectCanBeRepeated(t *testing.T) {
 	in := func(phase core.Phase) any {
-		return commandtest.Protection(phase, 1, func(p *apiv1.ProtectionStatus) { p.Pinned, p.Input, p.CopyShared = "h2", true, true })
+		return commandtest.Protection(phase, 1, func(p *apiv1.ProtectionStatus) { p.Pinned, p.Input = "h2", true })
 	}
+	onShare := func(copied bool) []any {
+		return []any{commandtest.Protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Shared, p.CopyShared = "/nas/a", copied })}
+	}
+	otherName := []any{apiv1.Status{Leader: "h1", Index: 9}}
 	const protected, refused = "web1 is protected: h1 -> h2\n", "web1 is already protected\n  do that"
 	failure, done := apiv1.Failure(apiv1.CodeFailed, "", "it is broken"), in(core.Protected)
 	for name, c := range map[string]struct {
@@ -69,13 +73,19 @@ func TestProtectCanBeRepeated(t *testing.T) {
 		"another fixed option":   {args: "--backup h2 --input off", status: []any{done}, code: 4, errOut: "--input cannot be changed"},
 		"no backup host":         {args: "--backup=", status: []any{done}, code: 4, errOut: "--backup cannot be changed"},
 		"a flag is turned off":   {args: "--copy-shared=false", status: []any{done}, code: 4, errOut: "--copy-shared cannot be changed"},
-		"unknown fixed options":  {args: "--input off", status: []any{failure}, code: 4, errOut: "--input cannot be changed"},
+		"unknown fixed options":  {args: "--input off", status: []any{failure}, code: 1, errOut: "it is broken"},
+		"an unknown phase":       {status: []any{failure}, code: 1, errOut: "it is broken"},
+		"it is copied":           {args: "--copy-shared", status: onShare(true), out: protected},
+		"it is not copied":       {args: "--copy-shared", status: onShare(false), code: 4, errOut: "--copy-shared cannot be changed"},
+		"it has overlays":        {args: "--overlay", status: onShare(false), out: protected},
+		"it has no overlays":     {args: "--overlay", status: onShare(true), code: 4, errOut: "--overlay cannot be changed"},
+		"another name's options": {args: "--input on", status: otherName, code: 4, errOut: refused},
 		"it is syncing":          {status: []any{in(core.Syncing), done}, health: apiv1.Health{Settled: true}, out: protected},
 		"no wait":                {args: "--wait=false", status: []any{in(core.Syncing)}, out: "web1 is getting a new replica\n"},
 		"the wait fails":         {status: []any{in(core.Syncing), done}, health: failure, code: 1, errOut: "it is broken"},
 		"it has no replica":      {status: []any{in(core.Solo)}, code: 4, errOut: refused},
 		"it is lost":             {status: []any{in(core.Lost)}, code: 4, errOut: refused},
-		"it has another name":    {status: []any{apiv1.Status{Leader: "h1"}}, code: 4, errOut: refused},
+		"it has another name":    {status: otherName, code: 4, errOut: refused},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(t)
@@ -85,6 +95,35 @@ func TestProtectCanBeRepeated(t *testing.T) {
 			if n.Count("PATCH") > 0 || c.health == nil && n.Count("GET /v1/health") > 0 {
 				t.Errorf("got the requests %q, want no change and no needless wait", n.Asked)
 			}
+		})
+	}
+}
+
+// A script that retries an interrupted hamgr protect repeats its options too.
+func TestProtectWithOptionsWaitsForASync(t *testing.T) {
+	mode := func(p *apiv1.ProtectionStatus) { p.Mode = core.Buffer }
+	syncing, done := commandtest.Protection(core.Syncing, 1, mode), commandtest.Protection(core.Protected, 1, mode)
+	failure, settled := apiv1.Failure(apiv1.CodeFailed, "", "it is broken"), apiv1.Health{Settled: true}
+	for name, c := range map[string]struct {
+		args           string
+		status, health any
+		code           int
+		out, errOut    string
+	}{
+		"it waits":           {args: "--accept clock", status: done, health: settled, out: `"phase": "protected"`},
+		"no wait":            {args: "--mode checkpoint --wait=false", out: `"phase": "syncing"`},
+		"the wait fails":     {args: "--accept clock", status: done, health: failure, code: 1, errOut: "it is broken"},
+		"the mode is denied": {args: "--mode checkpoint", status: syncing, health: settled, code: 1, errOut: "remains in buffer mode"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.Answers["POST /v1/protections"] = []any{apiv1.Failure("already-protected", "", "web1 is already protected")}
+			n.Answers["PATCH /v1/protections/web1"] = []any{syncing.Protections[0].Protection}
+			n.Answers["GET /v1/status"], n.Answers["GET /v1/health"] = []any{c.status}, []any{c.health}
+			if c.code == 0 {
+				c.args += " -o json"
+			}
+			n.Want(t, c.code, c.out, c.errOut, strings.Fields("protect web1 "+c.args)...)
 		})
 	}
 }
