@@ -62,6 +62,7 @@ only libvirt: no cluster, configuration or network address.`,
 				return err
 			}
 			defer r.host.Close()
+			r.host.Images = virt.Images{Own: r.cfg.DiskDir, Shared: r.cfg.SharedStorage}
 			return r.run(ctx, leave)
 		},
 	}

@@ -45,6 +45,7 @@ func rescueGuests(ctx context.Context, cfg config.Config, cause error) error {
 		return cause
 	}
 	defer host.Close()
+	host.Images = virt.Images{Own: cfg.DiskDir, Shared: cfg.SharedStorage}
 	waiting := agent.ReleaseSure(ctx, host, cfg.DataDir, log)
 	if len(waiting) == 0 {
 		return cause

@@ -15,6 +15,7 @@ import (
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -164,6 +165,7 @@ func TestSnapshotIsChangedOnlyHereAndWithoutReplication(t *testing.T) {
 	}{
 		"off":                    {primary: "h1", phase: core.Off, allowed: true},
 		"solo":                   {primary: "h1", phase: core.Solo, alone: future, allowed: true},
+		"lost":                   {primary: "h1", phase: core.Lost, allowed: true},
 		"a dry run":              {primary: "h2", phase: core.Protected, dryRun: true, allowed: true},
 		"off elsewhere":          {primary: "h2", phase: core.Off},
 		"about to be replicated": {primary: "h1", phase: core.Solo, alone: time.Now()},
@@ -299,7 +301,7 @@ func TestSnapshotOfAGuestThatIsAwayIsPlanned(t *testing.T) {
 func TestChangeOfASnapshotExcludesOtherWorkUntilItHasEnded(t *testing.T) {
 	g, result := newStoppedGuest(t), make(chan error, 1)
 	job, err := g.a.snapshots.Start(t.Context(), jobs.Spec{Guest: "web1", Key: "web1"}, apiv1.SnapshotChange{Bytes: 1},
-		func(context.Context, *snapshotJob) error { return <-result })
+		func(context.Context, *snapshotJob) error { return check.Receive(t, result, "the result") })
 	g.must(err)
 	impatient, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -309,6 +311,7 @@ func TestChangeOfASnapshotExcludesOtherWorkUntilItHasEnded(t *testing.T) {
 	for _, err := range []error{
 		g.grow(true, nil), errorOf(g.a.MoveDisks(t.Context(), "web1", apiv1.DiskMoveRequest{Merge: true})),
 		errorOf(g.changeSnapshot(apiv1.SnapshotCreate, "new", true)),
+		errorOf(g.a.Disks(t.Context(), "web1", &apiv1.DisksRequest{KeepOlder: true})),
 	} {
 		wantFailure(t, err, "a snapshot of web1 is being changed")
 	}
@@ -316,7 +319,7 @@ func TestChangeOfASnapshotExcludesOtherWorkUntilItHasEnded(t *testing.T) {
 		t.Error("a copy of web1 could begin, or none of another guest")
 	}
 
-	result <- os.ErrInvalid
+	check.Send(t, result, os.ErrInvalid, "the result")
 	check.Receive(t, job.Done(), "the end of the change")
 	g.must(g.grow(true, nil))
 	for id, want := range map[string]string{job.ID: os.ErrInvalid.Error(), "forgotten": "does not know the result"} {
@@ -457,7 +460,7 @@ func TestRevertedGuestIsStartedOnceAndAwaited(t *testing.T) {
 				go func() { ended <- g.a.startReverted(t.Context(), "web1") }()
 				for i, next := range c.steps[1:] {
 					if time.Sleep(125 * time.Millisecond); len(ended) > 0 {
-						t.Fatalf("got %v before step %d", <-ended, i+1)
+						t.Fatalf("got %v before step %d", check.Receive(t, ended, "the result"), i+1)
 					}
 					synctest.Wait()
 					next(g)
@@ -577,4 +580,20 @@ func TestSnapshotsAreSettledUntilThatSucceeds(t *testing.T) {
 		check.Must(t, os.WriteFile(records, nil, 0o600))
 		want("without another change", true, 1)
 	})
+}
+
+func TestReleaseDoesNotStartAHalfRevertedGuest(t *testing.T) {
+	g := newStoppedGuest(t)
+	g.beginRevert("deleted", true)
+	wantFailure(t, Release(t.Context(), g.a.node.Libvirt, "web1", protocol.Change{}, true), "start it: ")
+	if info, err := g.a.node.Libvirt.Inspect(t.Context(), "web1"); err != nil || info.Lives() {
+		t.Errorf("got the state %q and %v, want a guest that is off", info.State, err)
+	}
+}
+
+func TestOnlyARevertFollowsAnUnfinishedOne(t *testing.T) {
+	g := newGuestWithSnapshots(t)
+	g.beginRevert("cold", false)
+	wantFailure(t, errorOf(g.changeSnapshot(apiv1.SnapshotDelete, "cold", true)), "cannot change the snapshots of web1")
+	wantFailure(t, errorOf(g.changeSnapshot(apiv1.SnapshotRevert, "cold", true)), "")
 }

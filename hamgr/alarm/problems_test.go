@@ -297,3 +297,12 @@ func TestDuplicateOnARemovedHostRaisesNoAlarm(t *testing.T) {
 		}
 	}
 }
+
+func TestStopForARevertRaisesNoAlarm(t *testing.T) {
+	for _, reverts := range []bool{false, true} {
+		s := web1After(t, core.Command{Kind: core.ShutDown, Reverts: reverts})
+		if a, raised := From(s.Events[len(s.Events)-1]); raised == reverts {
+			t.Errorf("for a revert: %t: got the alarm %+v", reverts, a)
+		}
+	}
+}

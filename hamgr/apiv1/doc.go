@@ -12,7 +12,7 @@
 //	conditions    verdict*.go, outage.go, actions.go, refusals.go
 //	progress      longpoll.go, firstcopy.go, drainprogress.go, seed.go
 //	moves         move.go, failover*.go, drain.go, plan.go
-//	disks         disk*.go, grow.go, snapshot*.go, backups.go, verify.go
+//	disks         disk*.go, grow.go, guestsnapshots.go, snapshot*.go, backups.go, verify.go
 //	measurements  stats.go, history.go, load.go
 //	errors        errors.go, suggest.go
 package apiv1

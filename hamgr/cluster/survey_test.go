@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestSurveys(t *testing.T) {
@@ -17,7 +18,7 @@ func TestSurveys(t *testing.T) {
 		asked, answers := 0, make(chan bool)
 		c.AskSurvey = func(n core.Node) (core.Survey, bool) {
 			asked++
-			return core.Survey{QEMU: n.Version}, <-answers
+			return core.Survey{QEMU: n.Version}, check.Within(t, 2*surveyFor, answers, "an answer")
 		}
 		want := func(when string, wantKnown bool, wantAsked int) {
 			t.Helper()
@@ -30,13 +31,13 @@ func TestSurveys(t *testing.T) {
 
 		want("at first", false, 1)
 		want("during the request", false, 1)
-		answers <- true
+		check.Send(t, answers, true, "the request")
 		want("after the answer", true, 1)
 		time.Sleep(resurveyAfter)
 		want("during the next request", true, 2)
 		time.Sleep(surveyFor)
 		want("while that hangs", false, 2)
-		answers <- false
+		check.Send(t, answers, false, "the request")
 		want("after its failure", false, 2)
 	})
 }

@@ -51,3 +51,30 @@ func TestImagesAreRecordedBeforeAShutdownIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheStopOfARevertIsReportedAsThat(t *testing.T) {
+	h, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	h.Images.Own = t.TempDir()
+	check.Must(t, h.Define(t.Context(), testDomain))
+	defer func() { check.Must(t, h.WithDomain(t.Context(), "g1", "undefine", (*libvirt.Domain).Undefine)) }()
+	reverts := func(phase core.Phase, level int) bool {
+		cluster, p := &fakeCluster{}, guestIn(core.Buffer, phase)
+		r := newJob(t, cluster, p).reporter
+		r.node.Libvirt = h
+		cluster.state = core.State{Nodes: map[string]core.Node{"h1": {RunID: "r/" + strconv.Itoa(level)}}, Protections: map[string]core.Protection{"g1": p}}
+		return r.withShutdownCause(core.Command{Kind: core.ShutDown, Domain: "g1"}).Reverts
+	}
+
+	if reverts(core.Solo, core.OwnImagesLevel) {
+		t.Error("an ordinary shutdown would raise no alarm")
+	}
+	check.Must(t, image.BeginRevert(t.Context(), h, image.Revert{Guest: "g1", Snapshot: "s", Start: true}))
+	if !reverts(core.Solo, core.OwnImagesLevel) {
+		t.Error("the stop of a revert would raise an alarm")
+	}
+	if reverts(core.Recovering, core.OwnImagesLevel) || reverts(core.Solo, core.OwnImagesLevel-1) {
+		t.Error("a failed start would raise no alarm, or an older host would get a field that it does not know")
+	}
+}

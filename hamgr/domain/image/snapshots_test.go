@@ -231,9 +231,9 @@ func TestMergeDownFails(t *testing.T) {
 		change func(externalSnapshot, *mergingQEMU)
 		steps  string
 	}{
-		"has snapshots":  {change: func(g externalSnapshot, _ *mergingQEMU) { addInternalSnapshot(g.t, g.top) }},
-		"no such file":   {change: func(g externalSnapshot, _ *mergingQEMU) { must(g.t, os.Remove(g.top)) }},
-		"is a directory": {change: func(g externalSnapshot, _ *mergingQEMU) { g.spoilProfile(g.info().UUID) }},
+		"has internal snapshots": {change: func(g externalSnapshot, _ *mergingQEMU) { addInternalSnapshot(g.t, g.top) }},
+		"no such file":           {change: func(g externalSnapshot, _ *mergingQEMU) { must(g.t, os.Remove(g.top)) }},
+		"is a directory":         {change: func(g externalSnapshot, _ *mergingQEMU) { g.spoilProfile(g.info().UUID) }},
 		"/newest/": {
 			func(g externalSnapshot, _ *mergingQEMU) { makeUnreadable(g.t, recordPath(g.host, "mover")) }, "start pause flush pivot resume",
 		},
@@ -340,4 +340,16 @@ func TestMergedFileIsRemovedOnlyIfItIsKnownToBeUnused(t *testing.T) {
 		t.Errorf("got %d refreshes of its pool, want 1", got)
 	}
 	wantError(t, lookFor(merged), "no such file")
+}
+
+func TestSourceBelowADiskKeepsItsSecret(t *testing.T) {
+	var d libvirtxml.Domain
+	must(t, d.Unmarshal(`<domain><devices><disk type='file'><source file='/top'/><target dev='vda'/><backingStore type='file'>
+<source file='/base'><encryption format='luks'/></source></backingStore></disk></devices></domain>`))
+	if got := sourceBelow(&d, "vda", "/base"); got.Encryption == nil || got.File.File != "/base" {
+		t.Errorf("got %+v, want the source in the definition", got)
+	}
+	if got := sourceBelow(&d, "vdb", "/other"); got.Encryption != nil || got.File.File != "/other" {
+		t.Errorf("got %+v, want the plain file", got)
+	}
 }

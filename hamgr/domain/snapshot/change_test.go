@@ -458,3 +458,13 @@ func TestAbandonDeletionReportsEachFailure(t *testing.T) {
 		return b, func() error { return AbandonDeletion(t.Context(), b.host, b.name, b.uuid) }
 	}, nil)
 }
+
+func TestDeletionKeepsThePermissionsOfTheOwnersImage(t *testing.T) {
+	b := newBed(t)
+	b.put("template", emptyImage)
+	b.addOverlay("vda.img", "template")
+	check.Must(t, errors.Join(os.Chmod(b.path("template"), 0o444), os.Chmod(b.path("vda.img"), 0o660)))
+	external(b)
+	check.Must(t, b.change("s").Delete(t.Context()))
+	b.wantMode("vda.img", 0o660)
+}

@@ -150,7 +150,7 @@ func failEachCall(t *testing.T, prepare func(*testing.T) (b *bed, action func() 
 				return
 			}
 			more = true
-			if !errors.Is(err, errInjected) && !strings.Contains(b.log.String(), errInjected.Error()) {
+			if !strings.Contains(fmt.Sprint(err, b.log.String()), errInjected.Error()) {
 				t.Errorf("got %v, want the failure of %s", err, b.calls[n-1])
 			}
 			if afterwards != nil {

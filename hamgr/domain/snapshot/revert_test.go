@@ -15,6 +15,7 @@ import (
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/test/check"
@@ -444,8 +445,10 @@ func TestSettleWaitsForARunningChange(t *testing.T) {
 	b := newBed(t)
 	lock, waited := lockOf(b.name), false
 	check.Must(t, lock.Acquire(t.Context(), 1))
+	busy.Store(b.name, nil)
 	ctx := whenWaiting{t.Context(), sync.OnceFunc(func() {
 		waited = true
+		busy.Delete(b.name)
 		lock.Release(1)
 	})}
 	if note, err := Settle(ctx, b.host, b.name); note != nil || err != nil || !waited {
@@ -588,4 +591,33 @@ func TestRepeatedRevertWithAMemoryFileLeavesTheGuestOff(t *testing.T) {
 	check.Must(t, err)
 	b.wantState("shut off")
 	b.wantDay(monday)
+}
+
+func TestRevertThatWouldDeleteAnotherSnapshotsDataIsRefused(t *testing.T) {
+	b := withHistory(t, true, false)
+	_, err := b.change("monday").Revert(t.Context())
+	check.Must(t, err)
+	// As in libvirt, a snapshot with children keeps its <disks>. Its <revertDisks> go with the next snapshot.
+	s := b.metadata("monday")
+	for _, target := range targets {
+		overlayOf(s, target).CreateAttr("file", b.path(target+".monday"))
+	}
+	b.redefine(s, 0)
+	b.take("s", true)
+	check.Must(t, b.change("s").Delete(t.Context()))
+
+	q := apiv1.SnapshotChangeRequest{Action: apiv1.SnapshotRevert, Name: "tuesday"}
+	_, err = Plan(t.Context(), b.host, Guest{Domain: b.info().Domain}, q)
+	b.wantError(err, "libvirt would delete the data of tuesday")
+}
+
+func TestSettleLeavesNoGuestOnTheSnapshotsImages(t *testing.T) {
+	b := revertCase{external: true, memory: true, running: true}.bed(t)
+	b.interrupt(2)
+	b.stop() // QEMU could not load the memory.
+	_, err := b.settle()
+	check.Must(t, err)
+	if b.top("vda") == "vda.img" {
+		t.Error("the guest would write to the snapshot's images")
+	}
 }

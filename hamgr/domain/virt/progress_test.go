@@ -11,6 +11,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
 )
 
@@ -115,7 +116,7 @@ func TestWorkIsAwaitedForAsLongAsQEMUDoesIO(t *testing.T) {
 			err := h.WhileWorking(t.Context(), "test", "revert", func(*libvirt.Domain) error {
 				time.Sleep(work - progressInterval/2)
 				err := os.WriteFile("/proc/7/io", []byte("read_bytes: 512\n"), 0o600)
-				<-givenUp
+				check.Within(t, 2*workPatience, givenUp, "the end of the test")
 				return err
 			})
 			if took := time.Since(began); took != work+workPatience || !errors.Is(err, errNoProgress) {

@@ -84,10 +84,11 @@ func (a *app) withSnapshotJob(j *snapshotJob, c *cobra.Command) *cobra.Command {
 		if len(args) > 1 {
 			j.request.Name = args[1]
 		}
-		j.request.FreezeTimeoutS = int(j.freezeTimeout.Seconds())
+		j.request.FreezeTimeoutS, j.checkFirst = int(j.freezeTimeout.Seconds()), !j.force
 		return j.run(cmd)
 	}
 	c.Flags().BoolVar(&j.dryRun, "dry-run", false, "only check the request, and show what would happen")
+	c.Flags().BoolVar(&j.force, "force", false, "give up the replica even if no host could hold a new one")
 	c.Flags().DurationVar(&j.timeout, "timeout", command.SyncTimeout,
 		"how long to wait for the move, and for protection afterwards; the default is extended during a sync")
 	return command.WithYesFlag(c)

@@ -22,7 +22,7 @@ type snapshotJob struct {
 	soloJob
 	request       apiv1.SnapshotChangeRequest
 	freezeTimeout time.Duration
-	dryRun        bool
+	dryRun, force bool
 }
 
 func (j *snapshotJob) run(cmd *cobra.Command) error {
@@ -105,7 +105,10 @@ func describeSnapshotPlan(plan apiv1.SnapshotChange, runs bool) string {
 	case s.Memory:
 		text += ", and is paused for that"
 	}
-	if runs {
+	if plan.Running && !runs {
+		text += ", and is started"
+	}
+	if runs || plan.Running {
 		text += "; it has no replica until that is done and it has been copied again"
 	}
 	return text
@@ -163,11 +166,18 @@ func (j *snapshotJob) awaitReplica(ctx context.Context, before core.Protection, 
 	unprotected := func(core.Protection) error {
 		return apiv1.Failure(apiv1.CodeFailed, command.SeeExplain(j.guest), "%s is not protected again yet", j.guest)
 	}
+	fmt.Fprintf(j.ErrOut, "%s: waiting for its new replica\n", j.guest)
+	hasRun := false
 	_, err := j.AwaitGuest(ctx, before, unprotected, func(p apiv1.ProtectionStatus) (bool, error) {
-		if p.Phase == core.Lost && p.Generation > before.Generation {
+		if p.Generation <= before.Generation {
+			return false, nil
+		}
+		if p.Phase == core.Lost {
 			return true, unprotected(p.Protection)
 		}
-		return p.Phase == core.Protected && p.Generation > before.Generation, nil
+		// A reverted guest is off for a moment. One that goes off after its copy has begun was shut down.
+		hasRun = hasRun || p.Phase == core.Syncing
+		return p.Phase == core.Protected || hasRun && p.Phase == core.Off, nil
 	})
 	return err
 }

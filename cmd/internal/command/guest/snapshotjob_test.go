@@ -82,7 +82,7 @@ func snapshotSteps(n *commandtest.Node) string {
 }
 
 func TestSnapshotOutput(t *testing.T) {
-	const exposed = "; it has no replica until that is done and it has been copied again\n"
+	const exposed = "; it has no replica until that is done and it has been copied again\nweb1: waiting for its new replica\n"
 	taken := snapshotTime.Local().Format(command.TimeLayout)
 	for _, c := range []struct {
 		action       string
@@ -164,6 +164,11 @@ func TestSnapshotSteps(t *testing.T) {
 		},
 		"started by the revert": {
 			args: "revert", answers: answers{snapshotStatus: status(core.Off, alone)}, steps: "check change wait wait",
+			errOut: "with memory), and is started; it has no replica",
+		},
+		"shut down during its copy": {
+			args: "revert", steps: "check solo wait change resume wait wait wait",
+			answers: answers{snapshotWatch: {solo, watched(core.Off, 3), watched(core.Syncing, 4), watched(core.Off, 5), protected}},
 		},
 		"started by its owner meanwhile": {
 			args: "create", answers: answers{snapshotStatus: status(core.Off, alone)}, steps: "check change wait wait",
@@ -281,8 +286,8 @@ func TestSnapshotShowsItsProgress(t *testing.T) {
 	for action, verb := range map[string]string{"create": "taking", "revert": "reverting to", "delete": "deleting"} {
 		n, step, began := slowSnapshotNode(t, action), "web1: "+verb+" the snapshot", time.Now()
 		code, _, errOut := n.Hamgr(t, "snapshot", action, "web1", "s1")
-		if want := merging + "\n" + merging + ", 75%\n" + step + "\n" + step + ", 50%\n"; code != 0 || !strings.HasSuffix(errOut, want) {
-			t.Errorf("got exit code %d and %q, want it to end with %q", code, errOut, want)
+		if want := merging + "\n" + merging + ", 75%\n" + step + "\n" + step + ", 50%\n"; code != 0 || !strings.Contains(errOut, want) {
+			t.Errorf("got exit code %d and %q, want it to contain %q", code, errOut, want)
 		}
 		if got, want := snapshotSteps(n), "check solo wait change change change follow follow resume wait"; got != want {
 			t.Errorf("%s: got the steps %q, want %q", action, got, want)
@@ -295,7 +300,7 @@ func TestSnapshotShowsItsProgress(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	args := []string{"snapshot", "create", "web1", "s1", "--url", slowSnapshotNode(t, "create").URL}
 	shown := commandtest.InTerminal(t, 200, func(w io.Writer) { run(t.Context(), args, w, w) })
-	if !strings.Contains(shown, "] 75%\n") || !strings.Contains(shown, "] 50%\nweb1 has the snapshot") {
+	if !strings.Contains(shown, "] 75%\n") || !strings.Contains(shown, "] 50%\nweb1: waiting") {
 		t.Errorf("got %q in a terminal, want each bar on a line of its own", shown)
 	}
 }
@@ -361,5 +366,14 @@ func TestSnapshotReportsAClosedOutput(t *testing.T) {
 	args := []string{"snapshot", "create", "web1", "s1", "--url", snapshotNode(t, "create").URL}
 	if code := run(t.Context(), args, closed, &errOut); code != 1 || !strings.Contains(errOut.String(), "closed pipe") {
 		t.Errorf("got exit code %d and %q, want the error of the output", code, &errOut)
+	}
+}
+
+func TestSnapshotKeepsAReplicaThatCouldNotBeReplaced(t *testing.T) {
+	n := snapshotNode(t, "create")
+	n.Answers[snapshotSolo] = []any{apiv1.Failure(apiv1.CodeRefused, "", "h2 is full")}
+	n.Want(t, 1, "", "h2 is full", "snapshot", "create", "web1", "s1")
+	if got := snapshotSteps(n); got != "check solo" {
+		t.Errorf("got the steps %q, want only the check and the refused request", got)
 	}
 }

@@ -34,6 +34,7 @@ func answerWork(n *commandtest.Node, plan any) {
 	moved.Primary, moved.Backup, moved.Former = "h2", "h3", "h1"
 	n.Answers["GET /v1/status"] = []any{s}
 	n.Answers["GET /v1/guests"] = []any{[]apiv1.HostGuest{}}
+	n.Answers["GET /v1/left-behind"] = []any{[]apiv1.LeftBehind{}}
 	n.Answers["POST /v1/plan"] = []any{plan}
 	n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}
 	n.Answers["GET /v1/nodes/h1/drain"] = []any{apiv1.Drained{Empty: true}}

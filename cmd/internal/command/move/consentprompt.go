@@ -32,13 +32,7 @@ func (o allowance) questions(plans []core.GuestPlan, asked core.Harm) (list []st
 // confirmHarm asks the questions on a terminal. If there are none, it asks the other one, unless that is empty. Without
 // a terminal, a replica that would leave its pool needs --yes, because its data cannot be taken back from the other storage.
 func confirmHarm(cmd *cobra.Command, plans []core.GuestPlan, questions []string, otherwise string) error {
-	var leaving []string
-	for _, p := range plans {
-		if slices.ContainsFunc(p.Breaks, func(r core.BrokenRule) bool { return r.Option == core.PoolRule }) {
-			leaving = append(leaving, p.Domain)
-		}
-	}
-	if len(leaving) > 0 {
+	if leaving := leavingPools(plans); len(leaving) > 0 {
 		questions = append(questions, "The data of "+strings.Join(leaving, ", ")+" will leave its storage pool.")
 		return command.ConfirmOrYes(cmd, "provide that pool on the new backup host, or pass --yes to use its disk_dir",
 			"%s", strings.Join(questions, " "))
@@ -49,4 +43,14 @@ func confirmHarm(cmd *cobra.Command, plans []core.GuestPlan, questions []string,
 		return nil
 	}
 	return command.Confirm(cmd, "%s", question)
+}
+
+// leavingPools returns the guests whose new replica would be outside their storage pool.
+func leavingPools(plans []core.GuestPlan) (guests []string) {
+	for _, p := range plans {
+		if slices.ContainsFunc(p.Breaks, func(r core.BrokenRule) bool { return r.Option == core.PoolRule }) {
+			guests = append(guests, p.Domain)
+		}
+	}
+	return guests
 }

@@ -76,11 +76,19 @@ func (a Steps) PlanVisit(ctx context.Context, v *Visit) error {
 	copying, cancel := a.WithCopyTimeout(ctx, v.Guest, v.Limit, nil)
 	defer cancel()
 	p, err := a.GuestStatus(ctx, v.Guest)
-	if err == nil && !p.Alone.After(time.Now()) {
-		err = a.awaitProtected(copying, v.Guest)
-	}
 	if err != nil {
-		return fmt.Errorf("wait until %s can move: %w", v.Guest, err)
+		return err
+	}
+	if !p.Alone.After(time.Now()) {
+		if p.Phase == core.Solo || p.Phase == core.Syncing {
+			fmt.Fprintf(a.ErrOut, "waiting until %s has a replica, which it needs for the move\n", v.Guest)
+		}
+		if err = a.awaitProtected(copying, v.Guest); err != nil && copying.Err() != nil && ctx.Err() == nil {
+			err = apiv1.Failure(apiv1.CodeFailed, command.SeeExplain(v.Guest), "%s cannot move, because it has no replica yet", v.Guest)
+		}
+		if err != nil {
+			return err
+		}
 	}
 
 	if v.plans, err = a.askForPlan(ctx, apiv1.Work{Move: v.Guest, To: v.To}); err != nil {
@@ -99,10 +107,11 @@ func (a Steps) PlanVisit(ctx context.Context, v *Visit) error {
 // needs a terminal or --yes, because nobody expects them from the other command.
 func (v Visit) Confirm(cmd *cobra.Command, question string) error {
 	harm := allowance{}.questions(v.plans, core.Harm{Reboot: true, NoReplica: true})
-	if len(harm) == 0 {
-		return confirmHarm(cmd, v.plans, strings.Fields(question), "")
+	questions := append(harm, strings.Fields(question)...)
+	if len(harm) == 0 || len(leavingPools(v.plans)) > 0 {
+		return confirmHarm(cmd, v.plans, questions, "")
 	}
-	return command.ConfirmOrYes(cmd, "pass --yes to accept that", "%s", strings.TrimSpace(strings.Join(append(harm, question), " ")))
+	return command.ConfirmOrYes(cmd, "pass --yes to accept that", "%s", strings.Join(questions, " "))
 }
 
 // Visit carries out the planned move, and waits until the guest is off or protected there.

@@ -50,7 +50,7 @@ func TestPlanVisit(t *testing.T) {
 			plan: stayingPlan, status: solo, plans: 1, failure: "web1 cannot move to h2: h3 is down",
 		},
 		"it is lost":       {watched: []any{in(core.Lost)}, waits: 1, failure: "web1 was lost"},
-		"the status fails": {status: failedPlan, failure: "wait until web1 can move: it took too long"},
+		"the status fails": {status: failedPlan, failure: "it took too long"},
 		"the plan fails":   {plan: failedPlan, waits: 1, plans: 1, failure: "cannot predict the effects"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,8 +72,12 @@ func TestPlanVisit(t *testing.T) {
 func TestPlanVisitLimitsItsWait(t *testing.T) {
 	n := newNode(t)
 	n.Answers["GET /v1/status"], n.Answers["POST /v1/plan"] = []any{commandtest.Protection(core.Solo, 1, nil)}, []any{harmlessPlan}
-	err := stepsAt(n, io.Discard).PlanVisit(t.Context(), &Visit{Guest: "web1", To: "h2", Limit: 20 * time.Millisecond})
-	wantFailure(t, err, "wait until web1 can move")
+	var shown strings.Builder
+	err := stepsAt(n, &shown).PlanVisit(t.Context(), &Visit{Guest: "web1", To: "h2", Limit: 20 * time.Millisecond})
+	wantFailure(t, err, "web1 cannot move, because it has no replica yet")
+	if !strings.HasPrefix(shown.String(), "waiting until web1 has a replica") {
+		t.Errorf("got %q, want the reason for the wait", &shown)
+	}
 }
 
 func TestVisitNeedsConsentOnlyToHarm(t *testing.T) {
@@ -87,6 +91,7 @@ func TestVisitNeedsConsentOnlyToHarm(t *testing.T) {
 		{rebootPlan, "", "web1 will be rebooted."},
 		{noReplicaPlan, "Data is lost.", "web1 will have no replica. Data is lost."},
 		{leavesPool, "Data is lost.", "Data is lost. The data of web1 will leave its storage pool."},
+		{append(leavesPool, rebootPlan...), "", "web1 will be rebooted. The data of web1 will leave its storage pool."},
 	} {
 		cmd, visit := command.WithYesFlag(&cobra.Command{}), Visit{plans: c.plans}
 		cmd.SetIn(strings.NewReader(""))
