@@ -288,6 +288,27 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/disk-usage:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-disk-usage
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/DiskUsage'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Lists the images and copies of all guests on this host, with their sizes
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}:
     get:
       description: 'Required role: root.'
@@ -951,6 +972,66 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/snapshots:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-domains-name-snapshots
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: uuid
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GuestSnapshots'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Lists libvirt's snapshots of a guest on this host
+      tags:
+        - internal
+      x-required-role: root
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-domains-name-snapshots
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: See the description of the operation.
+          in: query
+          name: user
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SnapshotChangeRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SnapshotChange'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Checks, starts or follows a change of a guest's snapshots on this host, on behalf of the given user
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/stalled-storage:
     post:
       description: 'It returns the parts that do not answer within a second. Required role: root.'
@@ -1172,6 +1253,33 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Reports whether a guest on this host uses an image on a share, also as a backing file
+      tags:
+        - internal
+      x-required-role: root
+  /v1/agent/left-behind:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-left-behind
+      parameters:
+        - description: If domain is not empty, it lists only those of that guest.
+          in: query
+          name: domain
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/LeftBehind'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Lists the own images and the snapshots that protected guests have on this host
       tags:
         - internal
       x-required-role: root
@@ -1543,6 +1651,27 @@ paths:
       tags:
         - cluster
       x-required-role: root
+  /v1/disk-usage:
+    get:
+      description: 'Required role: viewer.'
+      operationId: get-v1-disk-usage
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/DiskUsage'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: List the images and copies on all hosts, with the space that they occupy
+      tags:
+        - cluster
+      x-required-role: viewer
   /v1/events:
     get:
       description: 'Required role: viewer.'
@@ -1925,6 +2054,38 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Predict how a failure of the management network would affect the guests
+      tags:
+        - cluster
+      x-required-role: viewer
+  /v1/left-behind:
+    get:
+      description: 'Required role: viewer.'
+      operationId: get-v1-left-behind
+      parameters:
+        - description: Return only those of this guest.
+          in: query
+          name: domain
+          schema:
+            type: string
+        - description: Return only those on this host.
+          in: query
+          name: host
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/LeftBehind'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: List the own images and the snapshots of protected guests, which stay on their hosts
       tags:
         - cluster
       x-required-role: viewer
@@ -2911,6 +3072,56 @@ paths:
         default:
           $ref: '#/components/responses/Failure'
       summary: Test a guest's replica
+      tags:
+        - protections
+      x-required-role: operator
+  /v1/protections/{domain}/snapshots:
+    get:
+      description: 'Required role: viewer.'
+      operationId: get-v1-protections-domain-snapshots
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/GuestSnapshots'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: List libvirt's snapshots of a guest, on the host that has its own images
+      tags:
+        - protections
+      x-required-role: viewer
+    post:
+      description: 'Except in a dry run, the guest must be off or solo on the host of its own images. Repeat the request with the ID of the response until it is done. Required role: operator.'
+      operationId: post-v1-protections-domain-snapshots
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/SnapshotChangeRequest'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/SnapshotChange'
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Create a snapshot, revert to one or delete one
       tags:
         - protections
       x-required-role: operator
@@ -3905,6 +4116,25 @@ components:
         warning:
           type: boolean
       type: object
+    DiskUsage:
+      properties:
+        bytes:
+          type: integer
+        domain:
+          type: string
+        host:
+          type: string
+        kind:
+          type: string
+        paths:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        problem:
+          type: string
+      type: object
     DisksRequest:
       properties:
         keep_older:
@@ -4364,6 +4594,8 @@ components:
           description: Nanoseconds.
           format: int64
           type: integer
+        failback:
+          $ref: '#/components/schemas/core.Failback'
         former:
           type: string
         former_paused:
@@ -4722,6 +4954,39 @@ components:
         xml:
           type: string
       type: object
+    GuestSnapshot:
+      properties:
+        current:
+          type: boolean
+        description:
+          type: string
+        external:
+          type: boolean
+        memory:
+          type: boolean
+        name:
+          type: string
+        parent:
+          type: string
+        partly_deleted:
+          type: boolean
+        time:
+          format: date-time
+          type: string
+      type: object
+    GuestSnapshots:
+      properties:
+        domain:
+          type: string
+        node:
+          type: string
+        snapshots:
+          items:
+            $ref: '#/components/schemas/GuestSnapshot'
+          type:
+            - array
+            - "null"
+      type: object
     GuestVerdict:
       properties:
         at_risk:
@@ -4951,6 +5216,29 @@ components:
           type: string
         written:
           format: date-time
+          type: string
+      type: object
+    LeftBehind:
+      properties:
+        command:
+          type: string
+        domain:
+          type: string
+        host:
+          type: string
+        images:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        snapshots:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        unknown:
           type: string
       type: object
     LeftGuest:
@@ -5183,6 +5471,9 @@ components:
           type: integer
         drained:
           type: boolean
+        failback_at:
+          format: date-time
+          type: string
         failing:
           type: boolean
         faulty:
@@ -5547,6 +5838,8 @@ components:
           description: Nanoseconds.
           format: int64
           type: integer
+        failback:
+          $ref: '#/components/schemas/core.Failback'
         former:
           type: string
         former_paused:
@@ -5803,6 +6096,8 @@ components:
           description: Nanoseconds.
           format: int64
           type: integer
+        failback:
+          $ref: '#/components/schemas/core.Failback'
         former:
           type: string
         former_paused:
@@ -6403,6 +6698,56 @@ components:
             - array
             - "null"
         xml:
+          type: string
+      type: object
+    SnapshotChange:
+      properties:
+        action:
+          type: string
+        bytes:
+          type: integer
+        domain:
+          type: string
+        done:
+          type: boolean
+        frozen:
+          type: boolean
+        id:
+          type: string
+        merging:
+          type: boolean
+        node:
+          type: string
+        not_frozen:
+          type: string
+        running:
+          type: boolean
+        snapshot:
+          $ref: '#/components/schemas/GuestSnapshot'
+        total_bytes:
+          type: integer
+        warnings:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+      type: object
+    SnapshotChangeRequest:
+      properties:
+        action:
+          type: string
+        description:
+          type: string
+        dry_run:
+          type: boolean
+        freeze:
+          type: string
+        freeze_timeout_s:
+          type: integer
+        id:
+          type: string
+        name:
           type: string
       type: object
     SnapshotDisk:
@@ -7011,11 +7356,15 @@ components:
           type: string
         disks_since:
           type: integer
+        displaced:
+          type: boolean
         domain:
           type: string
         expires:
           format: date-time
           type: string
+        failback:
+          type: boolean
         generation:
           type: integer
         home:
@@ -7049,7 +7398,7 @@ components:
         keeps_reboot:
           type: boolean
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, images-recorded, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failback-postponed, failback-scheduled, failback-skipped, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, images-recorded, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, snapshot-requested, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         leaves_newer:
           type: boolean
@@ -7112,6 +7461,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/core.RestorePlan'
             - type: "null"
+        reverts:
+          type: boolean
         revokes:
           type: boolean
         scale:
@@ -7182,10 +7533,12 @@ components:
         index:
           type: integer
         kind:
-          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, images-recorded, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
+          description: 'Known values: alarms-told, apart, ask, assign-backup, autostart-noted, autostart-restored, backup-claimed, backup-failed, backup-succeeded, bypass-closed, bypass-restored, bypass-revoked, changed, console-opened, copied-off, copy-chosen, copy-found, copy-gone, copy-off, copy-off-cancelled, copy-off-failed, copy-switched, daemon-restarting, degraded, diverged, drain, ended-again, failback-postponed, failback-scheduled, failback-skipped, failover, failover-confirmed, flushed, freezing, fully-protected, given-back, grow-requested, host-booted, host-reported, images-recorded, lost, manager-added, manager-removed, managers-auto, managers-by-hand, mode, mode-wanted, move, move-cancelled, move-failed, move-off, move-to, moved-off, newest-disks, node-joined, node-removed, older-copy, older-copy-found, older-copy-gone, older-disks, part-faulty, part-healthy, part-removed, power-request-abandoned, probe-failed, probe-passed, protect, protected, ready, reboot-requested, rebooted, register-node, rehearsal-failed, rehearsal-passed, released, replica-mismatch, report-over, reset, resized, restart, restored, resumed, runs-again, scale-announced, scale-busy, scale-created, scale-drained, scale-grown, scale-lost, scale-member, scale-ordered, scale-removed, scale-shrunk, scale-split, scale-started, scale-stopped, seed, seed-cancelled, seed-failed, seed-resumed, seeded, shut-down, slowed, snapshot-requested, solo, start, started, state-restored, stop-requested, suspended, thawed, together, trouble, undrain, unflushed, unprotect, user-added, user-removed, verified, witness-heard, witness-silent.'
           type: string
         node:
           type: string
+        reverts:
+          type: boolean
         target:
           type: string
         time:
@@ -7260,6 +7613,17 @@ components:
             - "null"
         wait:
           $ref: '#/components/schemas/core.Wait'
+      type: object
+    core.Failback:
+      properties:
+        host:
+          type: string
+        reported:
+          type: boolean
+        started:
+          type: boolean
+        why_not:
+          type: string
       type: object
     core.GuestDeath:
       properties:
@@ -7396,6 +7760,9 @@ components:
           type: string
         drained:
           type: boolean
+        failback_at:
+          format: date-time
+          type: string
         failing:
           type: boolean
         id:
@@ -7817,6 +8184,8 @@ components:
           description: Nanoseconds.
           format: int64
           type: integer
+        failback:
+          $ref: '#/components/schemas/core.Failback'
         former:
           type: string
         former_paused:
