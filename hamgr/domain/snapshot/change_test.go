@@ -441,6 +441,7 @@ func TestAbandonDeletion(t *testing.T) {
 			defer cancel()
 			if c.busy {
 				check.Must(t, lockOf(b.name).Acquire(ctx, 1))
+				busy.Store(b.name, nil)
 				cancel() // It must not wait.
 			}
 			check.Must(t, AbandonDeletion(ctx, b.host, b.name, b.uuid))

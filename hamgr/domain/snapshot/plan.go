@@ -113,6 +113,12 @@ func (p *planner) findDisks(ctx context.Context) error {
 
 	for _, disk := range guestxml.WritableDisks(p.Domain) {
 		path, o := paths[disk.Target.Dev], own[disk.Target.Dev]
+		if p.Away {
+			if why, err := whyMissing(ctx, o.Location()); why != "" || err != nil {
+				return cmp.Or(err, refuse("restore that file, or give the disk a new image with hamgr disks "+shell.Arg(p.name)+" --move DIRECTORY",
+					"%s cannot return to the image of disk %s: %s", p.name, disk.Target.Dev, why))
+			}
+		}
 		switch {
 		case !p.Away && !p.host.Images.Owns(path):
 			format := cmp.Or(disk.Driver, &libvirtxml.DomainDiskDriver{}).Type

@@ -179,6 +179,9 @@ func TestRefusalsOfANewSnapshot(t *testing.T) {
 		"away from a raw device":          {guest: away, prepare: owning(func(o *image.Own) { o.Format, o.Block = "raw", true }), want: noFile},
 		"away from a pool's raw image":    {guest: away, prepare: owning(func(o *image.Own) { o.Format, o.Source = "raw", "pool/vdb" }), want: noFile},
 
+		"away from a deleted image": {
+			guest: away, prepare: all(setAsideAsIs, removing("vdb.img.hamgr-base")), want: "refused: cannot return to the image of disk vdb",
+		},
 		"a raw device":     {xml: []string{vdbSource, "type='block'><source dev='DIR/vdb.img'/>"}, want: noFile},
 		"a network disk":   {xml: networkDisk, want: noFile},
 		"an excluded disk": {xml: snapshotMode("no"), want: "refused: would also replace vdb"},
