@@ -85,7 +85,8 @@ func (a *Agent) ChangeSnapshot(ctx context.Context, name, user string, q apiv1.S
 			return c, err
 		}
 	}
-	if err := a.planSnapshot(ctx, p, q, repeats, &c); q.DryRun || err != nil {
+	err = a.planSnapshot(ctx, p, q, repeats, &c)
+	if c.Running = c.Running || repeats && unfinished.Start; q.DryRun || err != nil {
 		return c, err
 	}
 
@@ -314,7 +315,12 @@ func (a *Agent) settleRevert(ctx context.Context, name string) (err error) {
 	if errors.Is(err, virt.ErrNoDomain) {
 		return image.ForgetNewest(h, name)
 	}
-	if err == nil && note != nil && note.Start {
+	// If the revert is stuck, the start is refused. That raises the alarm which the guest's stop did not.
+	_, tried := a.stuckReverts.LoadOrStore(name, nil)
+	if err == nil {
+		a.stuckReverts.Delete(name)
+	}
+	if note != nil && note.Start && (err == nil || !tried) {
 		a.work.Go(func() { _ = a.startReverted(ctx, name) }) // The guest's status shows a failed start.
 	}
 	return err

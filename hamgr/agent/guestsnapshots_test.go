@@ -499,8 +499,8 @@ func TestInterruptedRevertIsSettled(t *testing.T) {
 		"the guest was off":        {snapshot: "old"},
 		"the guest was running":    {snapshot: "old", start: true, starts: true},
 		"the guest is lost":        {snapshot: "old", start: true, then: do(core.Command{Kind: core.Started}, core.Command{Kind: core.MarkLost}), starts: true},
-		"its snapshot is gone":     {snapshot: "deleted", start: true, stays: true},
-		"it cannot be completed":   {snapshot: "missing-image", start: true, stays: true},
+		"its snapshot is gone":     {snapshot: "deleted", start: true, stays: true, starts: true},
+		"it cannot be completed":   {snapshot: "missing-image", start: true, stays: true, starts: true},
 		"the guest is unprotected": {snapshot: "missing-image", start: true, then: unprotect, stays: true},
 		"the guest is undefined":   {snapshot: "old", start: true, then: (*stoppedGuest).clear},
 		"the guest has left":       {snapshot: "missing-image", start: true, then: leave},
@@ -593,7 +593,37 @@ func TestReleaseDoesNotStartAHalfRevertedGuest(t *testing.T) {
 
 func TestOnlyARevertFollowsAnUnfinishedOne(t *testing.T) {
 	g := newGuestWithSnapshots(t)
-	g.beginRevert("cold", false)
+	g.beginRevert("cold", true)
 	wantFailure(t, errorOf(g.changeSnapshot(apiv1.SnapshotDelete, "cold", true)), "cannot change the snapshots of web1")
-	wantFailure(t, errorOf(g.changeSnapshot(apiv1.SnapshotRevert, "cold", true)), "")
+	if c, err := g.changeSnapshot(apiv1.SnapshotRevert, "cold", true); err != nil || !c.Running {
+		t.Errorf("got %+v and %v, want a revert that starts the guest, as the first would have", c, err)
+	}
+}
+
+func TestReleaseStartsAGuestWhoseRecordIsUnreadable(t *testing.T) {
+	g := newStoppedGuest(t)
+	h := g.a.node.Libvirt
+	h.Images.Own, h.Log = g.path, g.a.node.Log // not a directory
+	g.must(Release(t.Context(), h, "web1", protocol.Change{}, true))
+	if info, err := h.Inspect(t.Context(), "web1"); err != nil || !info.Lives() {
+		t.Errorf("got the state %q and %v, want a running guest", info.State, err)
+	}
+}
+
+func TestStartAfterAStuckRevertIsTriedOnce(t *testing.T) {
+	g := newStoppedGuest(t)
+	g.beginRevert("deleted", true)
+	starts := 0
+	g.a.node.Cluster = refusingCluster{g.cluster, core.Start, func() error {
+		starts++
+		g.cluster.Do("web1", core.Command{Kind: core.Start}, core.Command{Kind: core.ShutDown, Cause: "it is half reverted"})
+		return nil
+	}}
+	for range 2 {
+		wantFailure(t, g.a.settleRevert(t.Context(), "web1"), "has not been completed")
+		g.a.work.Wait()
+	}
+	if starts != 1 {
+		t.Errorf("got %d starts, want one for the alarm", starts)
+	}
 }

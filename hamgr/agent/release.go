@@ -44,10 +44,7 @@ func Release(ctx context.Context, host *virt.Host, name string, c protocol.Chang
 	case info.Lives():
 		err = unblock(ctx, host, info)
 	case start, autostartSuppressed && info.NeverRan():
-		if _, err = snapshot.Settle(ctx, host, name); err == nil {
-			err = definition.StartDefined(ctx, host, name, "")
-		}
-		if err != nil {
+		if err = startReleased(ctx, host, name); err != nil {
 			err = fmt.Errorf("start it: %w", err)
 		}
 	}
@@ -58,6 +55,17 @@ func Release(ctx context.Context, host *virt.Host, name string, c protocol.Chang
 		return fmt.Errorf("restore the original settings of %s: %w", name, err)
 	}
 	return nil
+}
+
+// startReleased first completes an interrupted revert. A guest must not depend on hamgr's storage here, so a record that
+// cannot be read does not prevent its start.
+func startReleased(ctx context.Context, host *virt.Host, name string) error {
+	if note, err := snapshot.Settle(ctx, host, name); note != nil && err != nil {
+		return err
+	} else if err != nil {
+		host.Log.Warn("could not check for an interrupted revert to a snapshot", "domain", name, "err", err)
+	}
+	return definition.StartDefined(ctx, host, name, "")
 }
 
 // unblock resumes and reconnects a running guest. Each step runs even if another has failed.

@@ -46,7 +46,11 @@ func (c Change) Revert(ctx context.Context) (lostMemory, err error) {
 		if err != nil {
 			return err
 		}
-		note := image.Revert{Guest: c.Guest, Snapshot: s.Name, Began: time.Now(), Start: s.Memory || before.Lives()}
+		earlier, err := image.PendingRevert(c.Host, c.Guest)
+		if err != nil {
+			return err
+		}
+		note := image.Revert{Guest: c.Guest, Snapshot: s.Name, Began: time.Now(), Start: before.Lives() || earlier != nil && earlier.Start}
 		if err := image.BeginRevert(ctx, c.Host, note); err != nil {
 			return err
 		}

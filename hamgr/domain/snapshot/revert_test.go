@@ -98,7 +98,7 @@ func TestRevert(t *testing.T) {
 			began := time.Now()
 			b.before["revert"] = func() error {
 				note := b.note()
-				if note.Guest != b.name || note.Snapshot != "s" || note.Start != (c.memory || c.running) || note.Began.Before(began) {
+				if note.Guest != b.name || note.Snapshot != "s" || note.Start != c.running || note.Began.Before(began) {
 					t.Errorf("got the note %+v", note)
 				}
 				return nil
@@ -283,7 +283,7 @@ func TestRevertDoesNotBeginWithoutItsNote(t *testing.T) {
 	b.breakRecords("newest")
 	b.before["revert"] = func() error { return errInjected }
 	_, err := b.revertToS()
-	b.wantError(err, "record the disks of NAME")
+	b.wantError(err, "not a directory")
 	b.wantState("running")
 	b.wantData(friday)
 }
@@ -619,5 +619,14 @@ func TestSettleLeavesNoGuestOnTheSnapshotsImages(t *testing.T) {
 	check.Must(t, err)
 	if b.top("vda") == "vda.img" {
 		t.Error("the guest would write to the snapshot's images")
+	}
+}
+
+func TestRepeatedRevertStillStartsTheGuest(t *testing.T) {
+	b := revertCase{}.bed(t)
+	check.Must(t, image.BeginRevert(t.Context(), b.host, image.Revert{Guest: b.name, Snapshot: "s", Start: true}))
+	_, err := b.revertToS()
+	if note := b.note(); err != nil || note == nil || !note.Start || !note.Done {
+		t.Errorf("got %v and the note %+v, want one that only awaits the start", err, note)
 	}
 }
