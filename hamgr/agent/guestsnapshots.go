@@ -316,11 +316,8 @@ func (a *Agent) settleRevert(ctx context.Context, name string) (err error) {
 		return image.ForgetNewest(h, name)
 	}
 	// If the revert is stuck, the start is refused. That raises the alarm which the guest's stop did not.
-	_, tried := a.stuckReverts.LoadOrStore(name, nil)
-	if err == nil {
-		a.stuckReverts.Delete(name)
-	}
-	if note != nil && note.Start && (err == nil || !tried) {
+	p := a.node.Cluster.State().Protections[name]
+	if note != nil && note.Start && (err == nil || p.Phase == core.Off && p.Refusals == 0) {
 		a.work.Go(func() { _ = a.startReverted(ctx, name) }) // The guest's status shows a failed start.
 	}
 	return err

@@ -149,7 +149,7 @@ func (c Change) afterFailure(ctx context.Context, before virt.Info, s stored, pr
 		return nil, nil
 	}
 	// libvirt has deleted the present images only if it has got as far as the new overlays.
-	if intact, err := c.hasItsImages(ctx, before.Domain); !intact {
+	if intact, err := c.hasOverlays(ctx, before.Domain, s); !intact {
 		return nil, errors.Join(failure, err)
 	}
 	if err := define(c.Host, ctx, previous); err != nil {

@@ -630,3 +630,13 @@ func TestRepeatedRevertStillStartsTheGuest(t *testing.T) {
 		t.Errorf("got %v and the note %+v, want one that only awaits the start", err, note)
 	}
 }
+
+func TestFailedRepetitionLeavesNoGuestOnTheSnapshotsImages(t *testing.T) {
+	b := revertCase{external: true, memory: true, running: true}.bed(t)
+	b.interrupt(2)
+	b.stop() // QEMU could not load the memory.
+	b.before["revert"] = func() error { return libvirt.Error{Message: "cannot load the memory"} }
+	_, err := b.revertToS()
+	b.wantError(err, "cannot load the memory")
+	b.wantBlocked()
+}
