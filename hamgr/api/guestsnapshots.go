@@ -43,7 +43,7 @@ func (s *Server) changeSnapshot(r *http.Request, p core.Protection, q apiv1.Snap
 	}
 	host, err := s.snapshotHost(p)
 	if err == nil && q.ID == "" {
-		err = checkSnapshotState(p)
+		err = checkSnapshotState(p, q.Action)
 	}
 	if err != nil {
 		return nil, err
@@ -52,14 +52,14 @@ func (s *Server) changeSnapshot(r *http.Request, p core.Protection, q apiv1.Snap
 }
 
 // checkSnapshotState refuses a guest whose state a snapshot could hide or could not leave protected.
-func checkSnapshotState(p core.Protection) error {
+func checkSnapshotState(p core.Protection, action string) error {
 	name := shell.Arg(p.Domain)
 	switch {
 	case p.OlderDisks != "":
 		return apiv1.Failure(apiv1.CodeConflict, "see hamgr disks "+name, "%s may have outdated disks: %s", p.Domain, p.OlderDisks)
 	case p.Suspended:
 		return apiv1.Failure(apiv1.CodeConflict, "resume it first", "%s is suspended, and would get no new replica", p.Domain)
-	case p.Phase == core.Off, p.Phase == core.Lost: // The host of a lost guest only repeats an interrupted revert.
+	case p.Phase == core.Off, p.Phase == core.Lost && action == apiv1.SnapshotRevert: // Its host only repeats an interrupted one.
 		return nil
 	}
 	return cmp.Or(apiv1.CheckRunning(p), apiv1.CheckNotMoving(p))

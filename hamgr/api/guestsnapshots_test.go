@@ -145,3 +145,9 @@ func TestMalformedSnapshotRequests(t *testing.T) {
 	_, err = c.Snapshot(t.Context(), "web1", apiv1.SnapshotRequest{Freeze: "yes"})
 	wantError(t, err, apiv1.CodeBadRequest, 2, "invalid freeze mode")
 }
+
+func TestRevertOfALostGuestIsLeftToItsHost(t *testing.T) {
+	var p core.Protection
+	p.Phase = core.Lost
+	check.Must(t, checkSnapshotState(p, apiv1.SnapshotRevert))
+}
