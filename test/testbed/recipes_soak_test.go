@@ -176,7 +176,7 @@ func TestRecipesChangeAGuest(t *testing.T) {
 
 	t.Log(saidOn(t, b, "h1", move[0]))
 	wantCards("web1", "h3", 2)
-	onHost(t, b, "h3", "virsh domblklist web1 | grep -F "+disk+" && qemu-img info -U "+disk+" | grep 'file format: qcow2'")
+	onHost(t, b, "h3", "virsh domblklist web1 | grep -F "+disk+" && [ $(head -c3 "+disk+") = QFI ]")
 	awaitOn(t, b, "h2", "hamgr disks | grep -E '^web1 +h1 +set-aside .* yes '")
 	tell(t, b, "h2", "balance")
 	wantProtected("web1", "h3")

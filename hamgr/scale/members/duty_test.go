@@ -2,6 +2,7 @@ package members
 
 import (
 	"net/netip"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -103,7 +104,7 @@ func TestDuty(t *testing.T) {
 		got := dutyOf(g, 1, c.running)
 		said := got.report
 		got.report = (core.Command{})
-		if got != c.want || said.Kind != c.kind ||
+		if !reflect.DeepEqual(got, c.want) || said.Kind != c.kind ||
 			c.kind != "" && (said.Scale.Phase != c.becomes || said.Scale.Member != 1 || said.Generation != g.Version) {
 			t.Errorf("%s: %+v, and the managers hear %+v", c.what, got, said)
 		}

@@ -43,4 +43,7 @@ func TestStatusShowsAFailback(t *testing.T) {
 	if got := describePreferredHost(s, p); !strings.HasPrefix(got, "h1 (it "+want) {
 		t.Errorf("got the preferred host %q, want %q", got, want)
 	}
+	if got := guestNotes(s, apiv1.ProtectionStatus{}); len(got) > 0 {
+		t.Errorf("got the notes %q for a guest that is not to return, want none", got)
+	}
 }
