@@ -107,7 +107,7 @@ func (a Steps) PlanVisit(ctx context.Context, v *Visit) error {
 // needs a terminal or --yes, because nobody expects them from the other command.
 func (v Visit) Confirm(cmd *cobra.Command, question string) error {
 	harm := allowance{}.questions(v.plans, core.Harm{Reboot: true, NoReplica: true})
-	questions := append(harm, strings.Fields(question)...)
+	questions := slices.Concat(harm, strings.Fields(question))
 	if len(harm) == 0 || len(leavingPools(v.plans)) > 0 {
 		return confirmHarm(cmd, v.plans, questions, "")
 	}
