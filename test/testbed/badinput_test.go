@@ -48,7 +48,9 @@ func TestBadInput(t *testing.T) {
 	r.domains()
 	r.backups()
 	tell(t, b, "h2", "protect", "g1")
-	wantText(t, "a repeated protect", tell(t, b, "h2", "protect", "g1"), "g1 is protected")
+	if again := tell(t, b, "h2", "protect", "g1"); !strings.Contains(again, "g1 is protected") {
+		t.Errorf("got %q from a repeated protect, want its result", again)
+	}
 	r.refused(4, "already protected", "protect", "g1", "--input", "off")
 	tell(t, b, "h2", "unprotect", "g1")
 	// The primary host releases the guest after the command has returned. Until then, its errors include advice on that.
