@@ -317,7 +317,7 @@ func (a *Agent) settleRevert(ctx context.Context, name string) (err error) {
 	}
 	// If the revert is stuck, the start is refused. That raises the alarm which the guest's stop did not.
 	p := a.node.Cluster.State().Protections[name]
-	if note != nil && note.Start && (err == nil || p.Phase == core.Off && p.Refusals == 0) {
+	if note != nil && note.Start && (err == nil || p.Phase == core.Off && !p.RefusedAt.Equal(p.Since)) {
 		a.work.Go(func() { _ = a.startReverted(ctx, name) }) // The guest's status shows a failed start.
 	}
 	return err

@@ -613,6 +613,7 @@ func TestReleaseStartsAGuestWhoseRecordIsUnreadable(t *testing.T) {
 func TestStartAfterAStuckRevertIsTriedOnce(t *testing.T) {
 	g := newStoppedGuest(t)
 	g.beginRevert("deleted", true)
+	g.cluster.Edit("web1", func(p *core.Protection) { p.Refusals, p.RefusedAt = 1, p.Since.Add(-time.Hour) }) // an earlier sync
 	starts := 0
 	g.a.node.Cluster = refusingCluster{g.cluster, core.Start, func() error {
 		starts++

@@ -184,8 +184,8 @@ func (c Change) hasOverlays(ctx context.Context, d *libvirtxml.Domain, s stored)
 	if err := errors.Join(topsErr, basesErr); err != nil {
 		return false, err
 	}
-	for target, top := range tops {
-		if top == bases[target] {
+	for _, disk := range s.tree.FindElements("disks/disk[@snapshot='external']") {
+		if target := disk.SelectAttrValue("name", ""); tops[target] != "" && tops[target] == bases[target] {
 			return false, nil
 		}
 	}

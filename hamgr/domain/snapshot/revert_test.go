@@ -640,3 +640,16 @@ func TestFailedRepetitionLeavesNoGuestOnTheSnapshotsImages(t *testing.T) {
 	b.wantError(err, "cannot load the memory")
 	b.wantBlocked()
 }
+
+func TestDiskOutsideASnapshotNeedsNoOverlay(t *testing.T) {
+	b := revertCase{external: true}.bed(t)
+	c := b.change("s")
+	s, _, err := c.read(t.Context())
+	check.Must(t, err)
+	for _, disk := range s.tree.FindElements("disks/disk") {
+		disk.CreateAttr("snapshot", "no")
+	}
+	if intact, err := c.hasOverlays(t.Context(), s.xml.Domain, s); !intact || err != nil {
+		t.Errorf("got %t and %v, want the images to count as the guest's present ones", intact, err)
+	}
+}
