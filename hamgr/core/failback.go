@@ -118,7 +118,7 @@ func (s *State) trackFailbacks(before State, c Command) {
 
 	p := s.Protections[c.Domain]
 	if next := p.failbackAfter(c, before); next != p.Failback {
-		if p.Failback.Started && p.moveNeedsReboot() { // Nobody is asked to accept a reboot for a failback.
+		if p.Failback.Started && p.moveNeedsReboot() { // A failback is automatic, so it never reboots a guest.
 			p.NeedsReboot, p.Move = "", PendingMove{}
 		}
 		p.Failback = next

@@ -350,7 +350,7 @@ func (c *cluster) disturbSnapshot(ctx context.Context, g *guest, fault, command 
 	)
 	<-running.Done()
 	if exit, ok := errors.AsType[*exec.ExitError](failure); ok && !exit.Exited() {
-		err = errors.Join(err, fmt.Errorf("the command has not ended by itself: %w", failure))
+		err = errors.Join(err, fmt.Errorf("the command did not exit: %w", failure))
 	}
 	if err != nil || fault != "power-off" {
 		return failure == nil, err
