@@ -51,6 +51,10 @@ func describePlan(p core.GuestPlan) string {
 	if p.Off && p.Backup == "" {
 		return text + " without being started, and have no up-to-date replica"
 	}
+	if p.Off && p.To != p.From {
+		return text + " without being started, and have only one up-to-date copy until its replica on " + p.Backup +
+			" is complete"
+	}
 	if p.Off {
 		return text + " without being started, with its replica on " + p.Backup
 	}
