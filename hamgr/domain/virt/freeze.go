@@ -11,10 +11,17 @@ import (
 
 // Frozen reports whether the guest's file systems are frozen. Errors: ErrNoAgent.
 func (h *Host) Frozen(ctx context.Context, name string) (bool, error) {
-	return callAgent(ctx, h, name, nil, 2*agentCallTimeout, func(d *libvirt.Domain) (bool, error) {
-		status, err := agentCommand[string](d, agentReplyTimeout, `{"execute":"guest-fsfreeze-status"}`)
-		return status == "frozen", err
-	})
+	return callAgent(ctx, h, name, nil, 2*agentCallTimeout, isFrozen)
+}
+
+// PollFrozen is Frozen for a routine check, which waits for the calls to other guests' agents.
+func (h *Host) PollFrozen(ctx context.Context, name string) (bool, error) {
+	return callAgent(ctx, h, name, agentSlots, agentCallTimeout, isFrozen)
+}
+
+func isFrozen(d *libvirt.Domain) (bool, error) {
+	status, err := agentCommand[string](d, agentReplyTimeout, `{"execute":"guest-fsfreeze-status"}`)
+	return status == "frozen", err
 }
 
 // Freeze asks the guest's agent to flush and freeze the file systems, and returns their number. After an error they

@@ -20,6 +20,7 @@ type degradation struct {
 	unreachable func() string
 	network     func(backup string) string
 	diskErrors  func() string
+	frozen      func() string
 
 	// The session's watchers set these.
 	diskPause  cause       // see diskPauses
@@ -42,8 +43,8 @@ func (c *cause) get() string { return *cmp.Or(c.text.Load(), new("")) }
 // problems is compared with the last report to detect changes. Lost input is a flag, because its description contains
 // counters that change constantly.
 type problems struct {
-	diskPause, diskErrors, unreachable, unbootable, network, outdated, throttled string
-	losesInput                                                                   bool
+	diskPause, diskErrors, unreachable, unbootable, network, outdated, throttled, frozen string
+	losesInput                                                                           bool
 }
 
 // report sends any change to the cluster. loss describes lost copies of incoming packets, if there are any.
@@ -51,7 +52,7 @@ func (d *degradation) report(p core.Protection, loss string) {
 	now := problems{
 		unreachable: d.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
 		network: d.network(p.Backup), losesInput: loss != "", diskPause: d.diskPause.get(),
-		throttled: d.bottleneck.get(), diskErrors: d.diskErrors(),
+		throttled: d.bottleneck.get(), diskErrors: d.diskErrors(), frozen: d.frozen(),
 	}
 	if p.Phase != core.Protected || p.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
 		return
@@ -63,7 +64,8 @@ func (d *degradation) report(p core.Protection, loss string) {
 	d.reported = now
 	if now != (problems{}) {
 		all := []string{
-			now.diskPause, now.diskErrors, now.unreachable, now.unbootable, now.network, now.outdated, now.throttled, loss,
+			now.diskPause, now.diskErrors, now.frozen, now.unreachable, now.unbootable, now.network, now.outdated,
+			now.throttled, loss,
 		}
 		all = slices.DeleteFunc(all, func(text string) bool { return text == "" })
 		c.Kind, c.Cause = core.Degraded, strings.Join(all, "; ")
@@ -79,6 +81,8 @@ func (s problems) resolved(backup string) string {
 		return "the guest's disks accept its requests again"
 	case s.diskErrors != "":
 		return "the guest's disk requests no longer fail"
+	case s.frozen != "":
+		return "the guest's file systems are no longer frozen"
 	case s.unreachable != "":
 		return "the guest is reachable again"
 	case s.unbootable != "":

@@ -23,6 +23,7 @@ func TestFailingDiskRequestsAndTheirEndAreDescribed(t *testing.T) {
 	cluster := &causeRecorder{}
 	d := degradation{
 		cluster: cluster, log: slog.New(slog.DiscardHandler),
+		frozen:      func() string { return "" },
 		unreachable: func() string { return "" }, network: func(string) string { return "" },
 	}
 	for _, cause := range []string{"they keep failing", ""} {
@@ -30,6 +31,21 @@ func TestFailingDiskRequestsAndTheirEndAreDescribed(t *testing.T) {
 		d.report(core.Protection{Owner: core.Owner{Phase: core.Protected}}, "")
 	}
 	if want := []string{"they keep failing", "the guest's disk requests no longer fail"}; !slices.Equal(cluster.causes, want) {
+		t.Errorf("got %q, want %q", cluster.causes, want)
+	}
+}
+
+func TestLongFreezeAndItsEndAreDescribed(t *testing.T) {
+	cluster, none := &causeRecorder{}, func() string { return "" }
+	d := degradation{
+		cluster: cluster, log: slog.New(slog.DiscardHandler),
+		unreachable: none, diskErrors: none, network: func(string) string { return "" },
+	}
+	for _, cause := range []string{"they are frozen", ""} {
+		d.frozen = func() string { return cause }
+		d.report(core.Protection{Owner: core.Owner{Phase: core.Protected}}, "")
+	}
+	if want := []string{"they are frozen", "the guest's file systems are no longer frozen"}; !slices.Equal(cluster.causes, want) {
 		t.Errorf("got %q, want %q", cluster.causes, want)
 	}
 }

@@ -146,6 +146,7 @@ func newFixture(t *testing.T, m core.Mode) *fixture {
 		Node: n, Log: log, Cluster: fakeManagers{f.cluster}, Output: f.output, QEMU: NewQEMU(nil, "g1", log, false),
 		Disks: diskmirror.NewTracker(n, "g1", log), Events: guestwatch.NewEventLog(), Stats: NewStats(),
 		Changes:     NewChanges(),
+		Frozen:      func() string { return "" },
 		Unreachable: func() string { return "" }, BackupNetwork: func(string) string { return "" },
 	}, o)
 	f.link.conn, f.backup = net.Pipe()

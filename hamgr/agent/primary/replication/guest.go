@@ -24,6 +24,8 @@ type Guest struct {
 	Changes *Changes
 	// Unreachable returns why the guest is cut off from its network, or "".
 	Unreachable func() string
+	// Frozen describes a long freeze of the guest's file systems, or returns "".
+	Frozen func() string
 	// BackupNetwork returns why the guest would be cut off on its backup host, or "".
 	BackupNetwork func(backup string) string
 	// AwaitPorts returns nil once the destination of a move is connected to the network. It has a time limit.

@@ -47,7 +47,7 @@ func NewSession(ctx context.Context, g Guest, p core.Protection) *Session {
 		suspension: &suspension{link: l, cluster: g.Cluster, reported: p.Suspended},
 		degraded: &degradation{
 			cluster: g.Cluster, log: g.Log, unreachable: g.Unreachable, network: g.BackupNetwork,
-			diskErrors: faults.Recurring,
+			diskErrors: faults.Recurring, frozen: g.Frozen,
 		},
 	}
 }
