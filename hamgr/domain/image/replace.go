@@ -196,7 +196,7 @@ func usedByOthers(ctx context.Context, h *virt.Host, uuid, path string) (bool, e
 		return false, err
 	}
 	others := slices.DeleteFunc(all.current, func(d *libvirtxml.Domain) bool {
-		return d == nil || d.UUID == uuid || virt.StandsInFor(d.Name) == uuid
+		return d == nil || d.UUID == uuid || virt.StandsInFor(d.Name) == uuid || d.Name == virt.TrialName(uuid)
 	})
 	return storageid.Once(ctx, storageid.WorkPatience, op, func() (bool, error) {
 		paths := referencedPaths(others...)

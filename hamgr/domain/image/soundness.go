@@ -246,7 +246,7 @@ func checkNoQEMU(ctx context.Context, h *virt.Host, uuid string) error {
 	users, err := virt.CollectDomains(ctx, h, libvirt.CONNECT_LIST_DOMAINS_ACTIVE, func(d *libvirt.Domain) (string, bool) {
 		id, _ := d.GetUUIDString() // Neither call asks libvirt's daemon.
 		name, _ := d.GetName()
-		return name, id == uuid || name == virt.StandInName(uuid)
+		return name, id == uuid || name == virt.StandInName(uuid) || name == virt.TrialName(uuid)
 	})
 	if len(users) > 0 {
 		return ErrImageInUse

@@ -15,6 +15,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
 var named = regexp.MustCompile(`<([a-zA-Z]+)/?>`)
@@ -116,7 +117,7 @@ func TestLibvirtTry(t *testing.T) {
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.want)
 		}
-		if _, err := b.h.Inspect(b.ctx, guest.Name); err == nil {
+		if _, err := b.h.Inspect(b.ctx, virt.TrialName(guest.UUID)); err == nil {
 			t.Errorf("%s: the trial still exists, want it to be removed", c.name)
 		}
 	}

@@ -25,7 +25,10 @@ import (
 //
 // Errors include virt.ErrBusy and those of libvirt. Nothing is left behind after an error.
 func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
-	var err error
+	guest, err := guestxml.Parse(spec.XML)
+	if err != nil {
+		return nil, err
+	}
 	if spec.taps, err = freeTapNames(ctx, h, spec); err != nil {
 		return nil, err
 	}
@@ -60,7 +63,7 @@ func Prepare(ctx context.Context, h *virt.Host, spec Spec) (*Standby, error) {
 	s := startStandby(ctx, h, def, token, xml)
 	s.files = files.withVariables(def)
 	if err := s.setUp(ctx, spec, def); err != nil {
-		return nil, errors.Join(fmt.Errorf("standby %s: %w", s.Name, err), s.Discard())
+		return nil, errors.Join(fmt.Errorf("standby %s: %w", guest.Name, err), s.Discard())
 	}
 	return s, nil
 }

@@ -19,9 +19,7 @@ func makeRehearsal(t guestxml.Tree, token, name, uuid string) {
 	// The copy may allocate memory on any NUMA node. The free memory that hamgr checks is that of the whole host, and a
 	// copy that exhausts one node could make the kernel kill another guest there.
 	removeAll(t.Element, "numatune", "devices/memory/source/nodemask")
-	titleAsTest(t)
-	t.FindElement("name").NotNil().SetText(name)
-	t.FindElement("uuid").NotNil().SetText(uuid)
+	renameAsTest(t, name, uuid)
 }
 
 // rehearsalTree returns the definition of a rehearsal.
@@ -37,9 +35,6 @@ func rehearsalTree(ctx context.Context, h *virt.Host, spec RehearsalSpec, token 
 
 	makeRehearsal(t, token, rehearsalName, rehearsalUUID)
 	t.FindElement("on_crash").NotNil().SetText("destroy")
-	if t.FindElement("hwuuid") == nil { // libvirt requires this entry to match <hwuuid>, or else <uuid>.
-		t.FindElement("sysinfo/system/entry[@name='uuid']").NotNil().SetText(rehearsalUUID)
-	}
 
 	t.SetNVRAMPath(filepath.Join(spec.Dir, "variables"))
 	t.FindElement("os/varstore").NotNil().CreateAttr("path", filepath.Join(spec.Dir, "variables.json"))

@@ -3,8 +3,13 @@ package standby
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
+	"net"
+	"os"
+	"path/filepath"
 
+	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -21,6 +26,11 @@ import (
 // detect, such as missing modules, ports in use, permissions and hooks that reject the guest. It allocates no memory
 // for the guest.
 func Try(ctx context.Context, h *virt.Host, spec Spec, blocks []apiv1.Block) error {
+	guest, err := trialGuest(ctx, h, spec)
+	if err != nil {
+		return err
+	}
+	defer removeTrialTPM(guest.UUID)
 	spec.trial = true
 	s, err := Prepare(ctx, h, spec)
 	if err != nil {
@@ -33,16 +43,16 @@ func Try(ctx context.Context, h *virt.Host, spec Spec, blocks []apiv1.Block) err
 // locked memory and host devices, which preflight checks instead. It also leaves out the TPM, whose state arrives with
 // the disks.
 func TryBoot(ctx context.Context, h *virt.Host, spec Spec) error {
+	guest, err := trialGuest(ctx, h, spec)
+	if err != nil {
+		return err
+	}
 	token := rand.Text()
 	d, text, err := bootTrial(ctx, h, spec, token)
 	if err != nil {
 		return err
 	}
 	if err := prepareDisks(ctx, h, d, spec); err != nil {
-		return err
-	}
-	guest, err := guestxml.Parse(spec.XML)
-	if err != nil {
 		return err
 	}
 	if err := checkFirmwarePaths(ctx, h, guest); err != nil {
@@ -53,6 +63,34 @@ func TryBoot(ctx context.Context, h *virt.Host, spec Spec) error {
 	}
 	return startAndDiscard(ctx, h, d, token, text)
 }
+
+// trialGuest returns the definition of the guest itself. The error is virt.ErrBusy if the guest's name is in use here,
+// because a trial would fail on the ports and files of that domain.
+func trialGuest(ctx context.Context, h *virt.Host, spec Spec) (*libvirtxml.Domain, error) {
+	guest, err := guestxml.Parse(spec.XML)
+	if err != nil {
+		return nil, err
+	}
+	return guest, h.CheckNameFree(ctx, guest)
+}
+
+// makeTrial replaces everything by which a hook could mistake a trial for the guest: its name, UUID and MAC addresses.
+// The same guest always gets the same name, because libvirt keeps a log for each name.
+func makeTrial(t guestxml.Tree) {
+	guest := t.SelectElement("uuid").NotNil().Text()
+	renameAsTest(t, virt.TrialName(guest), trialUUID(guest))
+	for _, mac := range t.FindElements("devices/interface/mac") {
+		sum := sha256.Sum256([]byte(mac.SelectAttrValue("address", "")))
+		mac.CreateAttr("address", "02:"+net.HardwareAddr(sum[:5]).String()) // locally administered
+	}
+}
+
+func trialUUID(guest string) string {
+	return uuid.NewSHA1(uuid.NameSpaceOID, []byte(virt.TrialName(guest))).String()
+}
+
+// removeTrialTPM removes the empty TPM state that some versions of libvirt leave behind. The next trial would reuse it.
+func removeTrialTPM(guest string) { _ = os.RemoveAll(filepath.Join(guestxml.TPMDir, trialUUID(guest))) }
 
 // startAndDiscard checks that libvirt can start a definition, without letting it run.
 func startAndDiscard(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, token, text string) error {
@@ -79,7 +117,7 @@ func bootTrial(ctx context.Context, h *virt.Host, spec Spec, token string) (*lib
 	mark.Original = virt.OriginalOf(t)
 	virt.SpareOutputFiles(t, mark.Original)
 	t.SetOwn(virt.MarkNamespace, mark.Element())
-	titleAsTest(t)
+	makeTrial(t)
 	useOnDemandMemory(t)
 	nameTaps(t, nil)
 	removeAll(t.Element, "devices/tpm")

@@ -64,12 +64,9 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 		return nil, "", err
 	}
 
-	titleAsTest(t)
-	removeAll(t.Element,
-		"name", "uuid", "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
+	removeAll(t.Element, "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
 	id := uuid.NewString()
-	t.CreateElement("name").SetText("hamgr-trial-" + id[:8])
-	t.CreateElement("uuid").SetText(id)
+	renameAsTest(t, "hamgr-trial-"+id[:8], id)
 	t.SetOwn(virt.MarkNamespace, temporaryMark(token).Element())
 	useOnDemandMemory(t)
 

@@ -47,7 +47,7 @@ func standbyTree(ctx context.Context, spec Spec, token string) (guestxml.Tree, e
 		guestxml.Put(t.Element, "memoryBacking", virt.CopyElement(m.Original.SelectElement("memoryBacking")))
 	case spec.trial:
 		useOnDemandMemory(t)
-		titleAsTest(t)
+		makeTrial(t)
 	default:
 		useSharedMemory(t)
 	}
@@ -92,8 +92,18 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 	return nil
 }
 
-// titleAsTest makes libvirt's list say whose temporary copy a domain is. Call it before renaming the domain.
-func titleAsTest(t guestxml.Tree) {
+// renameAsTest gives a copy that never becomes the guest another name and UUID, a mark for hooks, and a title that says
+// whose copy it is.
+func renameAsTest(t guestxml.Tree, name, uuid string) {
 	guest := t.SelectElement("name").NotNil().Text()
 	virt.Retitle(t, func(string) string { return "[hamgr test of " + guest + ", do not use]" })
+	t.SetOwn(virt.TestMarkNamespace, virt.TestMark())
+	for tag, text := range map[string]string{"name": name, "uuid": uuid} {
+		e := etree.NewElement(tag)
+		e.SetText(text)
+		guestxml.Put(t.Element, tag, e)
+	}
+	if t.FindElement("hwuuid") == nil { // libvirt requires this entry to match <hwuuid>, or else <uuid>.
+		t.FindElement("sysinfo/system/entry[@name='uuid']").NotNil().SetText(uuid)
+	}
 }

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -276,6 +277,44 @@ func TestEachCopySaysWhoseItIs(t *testing.T) {
 		}
 		if !strings.Contains(tree.String(), `state="waiting"`) {
 			t.Errorf("a hook cannot recognize a %s", kind)
+		}
+	}
+}
+
+func TestCopyThatNeverBecomesTheGuestHasItsOwnIdentity(t *testing.T) {
+	const id, mac = "fa634761-98f6-40c2-bc7a-8ceeb54e746e", "52:54:00:78:00:11"
+	xml := strings.Replace(withOutputFiles, "<devices>", `<sysinfo type="smbios"><system><entry name="uuid">`+id+
+		`</entry></system></sysinfo><devices><interface type="bridge"><mac address="`+mac+`"/><source bridge="br0"/></interface>`, 1)
+	for kind, tree := range copiesOf(t, xml) {
+		d, err := tree.Domain()
+		must(t, err)
+		isTest := kind != "standby" && kind != "destination"
+		mark := tree.Own(virt.TestMarkNamespace).NotNil().SelectAttrValue("state", "")
+		if strings.HasPrefix(d.Name, "hamgr-") != isTest || (d.UUID != id) != isTest || (mark == "waiting") != isTest {
+			t.Errorf("a %s has the name %s, the UUID %s and the test mark %q", kind, d.Name, d.UUID, mark)
+		}
+		if e := tree.FindElement("sysinfo/system/entry"); e != nil && e.Text() != d.UUID {
+			t.Errorf("a %s has the UUID %s in SMBIOS, want %s", kind, e.Text(), d.UUID)
+		}
+		if kind == "trial" || kind == "trial boot" {
+			nics := virt.NICsOf(d)
+			if d.Name != "hamgr-test-"+id || len(nics) != 1 || len(nics[0].MAC) != len(mac) || nics[0].MAC[:3] != "02:" {
+				t.Errorf("a %s has the name %s and the interfaces %+v", kind, d.Name, nics)
+			}
+		}
+	}
+}
+
+func TestNoTrialBesideTheGuest(t *testing.T) {
+	h, err := virt.Open(t.Context(), "test:///default")
+	must(t, err)
+	defer h.Close()
+	running, err := h.Inspect(t.Context(), "test")
+	must(t, err)
+	spec := Spec{XML: running.XML}
+	for _, err := range []error{Try(t.Context(), h, spec, nil), TryBoot(t.Context(), h, spec)} {
+		if !errors.Is(err, virt.ErrBusy) {
+			t.Errorf("got %v, want %v", err, virt.ErrBusy)
 		}
 	}
 }

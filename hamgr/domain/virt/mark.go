@@ -2,6 +2,7 @@ package virt
 
 import (
 	"cmp"
+	"context"
 	"strconv"
 
 	"github.com/beevik/etree"
@@ -59,6 +60,37 @@ func LiveMark(d *libvirt.Domain) (*Mark, error) {
 		return nil, err
 	}
 	return markOfParsed(def), nil
+}
+
+// TestMark returns the metadata element by which a hook recognizes a domain that will never run a guest. It has the state
+// of a replica too, so that a hook that ignores replicas ignores all of hamgr's domains.
+func TestMark() *etree.Element {
+	e := etree.NewElement("test")
+	e.CreateAttr("xmlns", TestMarkNamespace)
+	e.CreateAttr("state", MarkWaiting)
+	return e
+}
+
+// TestMarkNamespace is the XML namespace of a TestMark.
+const TestMarkNamespace = "urn:hamgr:test:1"
+
+// RunningXML returns a guest's XML as libvirt passes it to hooks. The error is ErrNoDomain if the guest is not running
+// on this host, even if its standby is.
+func (h *Host) RunningXML(ctx context.Context, name string) (string, error) {
+	return Query(ctx, h, "read the XML of "+name, func(c *libvirt.Connect) (xml string, err error) {
+		err = WithNamedDomain(c, name, func(d *libvirt.Domain) error {
+			info, err := InspectDomain(d)
+			if err != nil {
+				return err
+			}
+			if !info.Lives() {
+				return ErrNoDomain
+			}
+			xml, err = DomainXML(d, 0)
+			return err
+		})
+		return xml, err
+	})
 }
 
 // IsStandby reports whether a domain was started as a standby and has not been made an ordinary guest since.

@@ -8,6 +8,9 @@ const standInPrefix = "hamgr-disks-"
 // StandInName returns the name of the stand-in for the guest with the given UUID.
 func StandInName(uuid string) string { return standInPrefix + uuid }
 
+// TrialName returns the name of a test start of the guest with the given UUID. Hooks that go by a guest's name ignore it.
+func TrialName(uuid string) string { return "hamgr-test-" + uuid }
+
 // StandsInFor returns the UUID of the guest for which a domain stands in, or "" if the domain is no stand-in.
 func StandsInFor(name string) (uuid string) {
 	const uuidLength = 36

@@ -1,6 +1,8 @@
 package virt
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirt"
@@ -68,4 +70,18 @@ func TestLabelLeavesAReplicasTitleAlone(t *testing.T) {
 			return nil
 		}))
 	}
+}
+
+func TestOnlyARunningGuestHasXMLForHooks(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	if xml, err := h.RunningXML(t.Context(), "test"); err != nil || !strings.Contains(xml, "<name>test</name>") {
+		t.Errorf("got %q (%v), want the XML of the running guest", xml, err)
+	}
+	check.Must(t, h.Define(t.Context(), "<domain type='test'><name>hooked</name><memory>65536</memory><os><type>hvm</type></os></domain>"))
+	if _, err := h.RunningXML(t.Context(), "hooked"); !errors.Is(err, ErrNoDomain) {
+		t.Errorf("got %v for a guest that is off, want %v", err, ErrNoDomain)
+	}
+	check.Must(t, h.WithDomain(t.Context(), "hooked", "undefine", (*libvirt.Domain).Undefine))
 }
