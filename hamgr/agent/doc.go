@@ -18,7 +18,7 @@
 //
 // Most other files implement the requests of package hosts:
 //
-//	admission  describe.go, risks.go, candidate.go, needs.go, names.go, load.go
+//	admission  describe.go, risks.go, hooks.go, candidate.go, needs.go, names.go, load.go
 //	disks      guestdisks.go, guestsnapshots.go, diskcopies.go, relocate.go, grow.go
 //	replicas   snapshots.go, verifyreplica.go, rehearse.go
 //	guests     power.go, console.go, tune*.go

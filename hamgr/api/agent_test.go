@@ -24,6 +24,7 @@ func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, erro
 		"Disks":       func(h hosts.Host) (any, error) { return h.Disks(ctx, name, &apiv1.DisksRequest{KeepOlder: true}) },
 		"Follow":      func(h hosts.Host) (any, error) { return h.Follow(ctx, name, apiv1.GuestChange{Generation: 7}) },
 		"Guests":      func(h hosts.Host) (any, error) { return h.Guests(ctx) },
+		"HookRisks":   func(h hosts.Host) (any, error) { return h.HookRisks(ctx) },
 		"Sightings":   func(h hosts.Host) (any, error) { return h.Sightings(ctx) },
 		"Probe":       func(h hosts.Host) (any, error) { return nil, h.Probe(ctx, core.Probe{}) },
 		"Needs":       func(h hosts.Host) (any, error) { return h.Needs(ctx, name, true) },

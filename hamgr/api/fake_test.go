@@ -319,12 +319,16 @@ type fakeAgent struct {
 	seen    []core.GuestReport
 	before  []core.GuestReport // seen at first, once
 
+	hookRisks finding.List
+
 	unencrypted bool // it takes no disks that must stay encrypted
 
 	rebootsOn map[string]string // why its guests cannot be migrated to a host
 }
 
 var errNotSettled = errors.New("there is a copy of a former time")
+
+func (a *fakeAgent) HookRisks(context.Context) (finding.List, error) { return a.hookRisks, a.broken }
 
 func (a *fakeAgent) Sightings(context.Context) ([]core.GuestReport, error) {
 	if first := a.before; first != nil {

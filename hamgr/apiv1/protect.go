@@ -38,8 +38,8 @@ type ProtectRequest struct {
 	// guest's own ports, bfd and vrrp.
 	Unbuffered []string `json:"unbuffered,omitempty"`
 
-	// Accept lists the codes of the risks that the guest's owner accepts: clock, local-network, block-device, unencrypted
-	// and disk-locks. A guest with any other risk is refused, and the error lists the codes in its field accept.
+	// Accept lists the codes of the risks that the guest's owner accepts: clock, local-network, block-device, unencrypted,
+	// disk-locks and hooks. A guest with any other risk is refused, and the error lists the codes in its field accept.
 	Accept []string `json:"accept,omitempty"`
 
 	LoseNewer bool `json:"lose_newer_writes,omitempty"` // accept a guest that runs from outdated disks

@@ -61,8 +61,8 @@ type Config struct {
 	// be protected with --overlay. NFS, SMB, CephFS, OCFS2 and GFS2 are detected automatically.
 	SharedStorage []string `yaml:"shared_storage"`
 
-	// Risks that need no consent for any guest on this host: clock, local-network, block-device, unencrypted or
-	// disk-locks. With unencrypted, this host also takes replicas of encrypted disks, which suits storage that has
+	// Risks that need no consent for any guest on this host: clock, local-network, block-device, unencrypted, disk-locks
+	// or hooks. With unencrypted, this host also takes replicas of encrypted disks, which suits storage that has
 	// another kind of encryption than dm-crypt.
 	Accept []string `yaml:"accept"`
 

@@ -6,7 +6,7 @@ import (
 
 func TestRisksOfEachMode(t *testing.T) {
 	for _, code := range Risks {
-		fromPauses := code == RiskClock || code == RiskDiskLocks
+		fromPauses := code == RiskClock || code == RiskDiskLocks || code == RiskHooks
 		if !Buffer.HasRisk(code) || ModeRestart.HasRisk(code) == fromPauses {
 			t.Errorf("%s: got %t in buffer mode, and %t in restart mode", code, Buffer.HasRisk(code), ModeRestart.HasRisk(code))
 		}

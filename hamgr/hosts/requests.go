@@ -40,6 +40,9 @@ type Host struct {
 	// Guests lists the guests on this host. It marks none of them as protected.
 	Guests func(ctx context.Context) ([]apiv1.HostGuest, error) `route:"GET /v1/agent/guests" witness:"allowed"`
 
+	// HookRisks returns the risks that this host's libvirt hooks are for any guest with a replica.
+	HookRisks func(ctx context.Context) (finding.List, error) `route:"GET /v1/agent/hook-risks" witness:"allowed"`
+
 	// Sightings reports the guests that run on this host, and those that it has a record of.
 	Sightings func(ctx context.Context) (
 		[]core.GuestReport, error,

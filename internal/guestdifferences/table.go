@@ -27,7 +27,7 @@ var Table = []Difference{
 	}, {
 		Code: "hooks", Modes: allModes, Guests: "on a host with libvirt hooks", Warning: true,
 		applies: func(g Guest) bool { return g.Hooks },
-		Effect:  "other hosts run their libvirt hooks for replicas and test starts, and not again when a replica takes over",
+		Effect:  "other hosts run their libvirt hooks for replicas and test starts, and repeat only the operation started at a takeover",
 		Advice:  `a hook can recognize these copies by state="waiting" in the XML on its standard input`,
 	}, {
 		Code: "iotune", Modes: checkpointed, Guests: "with an I/O limit on a disk", Warning: true,

@@ -25,7 +25,7 @@ func TestPlannedWorkKeepsTheReplicaIfNoQEMUStarts(t *testing.T) {
 			setHook := func(script string) {
 				for _, host := range b.hosts {
 					onHost(t, b, host, `mkdir -p /etc/libvirt/hooks && cd /etc/libvirt/hooks &&
-printf '#!/bin/sh\n%s\n' '`+script+`' >qemu && chmod +x qemu && `+reloadHooks)
+printf '#!/bin/sh\n: state="waiting"\n%s\n' '`+script+`' >qemu && chmod +x qemu && `+reloadHooks)
 				}
 			}
 			const reject = `[ "$2" != prepare ] || { echo ` + reason + ` >&2; exit 1; }`

@@ -40,7 +40,7 @@
 #shared_storage: []
 
 # Risks that need no consent for any guest on this host (see "hamgr protect --accept"): clock, local-network,
-# block-device, unencrypted or disk-locks.
+# block-device, unencrypted, disk-locks or hooks.
 #accept: []
 
 # Bandwidth limit for all initial syncs from this host together, in MiB/s. Use 400 for 10 Gbit/s and 80 for 1 Gbit/s.

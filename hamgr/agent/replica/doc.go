@@ -36,7 +36,7 @@
 //  4. Restoring. The managers have made this host the primary. A restore takes the replica over (restore.go). It
 //     resumes the guest from its memory, completes its live migration (move.go) or boots it (boot.go), and hands it to
 //     the Owner. The guest runs only once its disks are durable, or the managers know that they are not (promotion.go).
-//     A restore that has begun is finished even if the daemon is stopping.
+//     A restore that has begun is finished even if the daemon is stopping. libvirt's hooks are told last (hooks.go).
 //  5. Releasing. The restore has ended, or the replica is of no more use: the cluster has moved on to a later
 //     generation, the standby has died, a guest that was shut down has sent its last writes, or the daemon is stopping.
 //     replica.release frees the guest's memory, ends the replica's users, and frees everything else that it holds. A

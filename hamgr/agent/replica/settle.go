@@ -29,6 +29,7 @@ func (x *restore) settle(since time.Time) {
 	if x.guest != nil {
 		x.completePromotion() // This must precede the persistent definition, which lets libvirt boot from these disks.
 		x.makePersistent()
+		x.host.work.Go(x.tellHooks)
 	}
 	x.installNext()
 }

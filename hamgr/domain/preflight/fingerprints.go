@@ -6,14 +6,13 @@ import (
 	"encoding/hex"
 	"encoding/xml"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hooks"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -49,22 +48,12 @@ func HasHooks() bool { return len(hookFingerprints()) > 0 }
 
 func hookFingerprints() fingerprints {
 	all := fingerprints{}
-	all.addHooks("/etc/libvirt/hooks/qemu")
-	all.addHooks("/etc/libvirt/hooks/qemu.d/*")
-	return all
-}
-
-// addHooks adds the executable files that match a pattern. libvirt runs them when a guest starts and stops.
-func (all fingerprints) addHooks(pattern string) {
-	paths, _ := filepath.Glob(pattern)
-	for _, path := range paths {
-		if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() || st.Mode()&0o111 == 0 {
-			continue
-		}
-		if script, err := os.ReadFile(path); err == nil {
-			all["hook "+path] = shortHash(script)
+	for _, h := range hooks.List() {
+		if h.Err == nil {
+			all["hook "+h.Path] = shortHash(h.Content)
 		}
 	}
+	return all
 }
 
 // uuidElement is left out of a filter's fingerprint, because each host generates its own UUID for it.

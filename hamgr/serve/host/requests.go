@@ -49,6 +49,7 @@ func agentRequests(a *agent.Agent) hosts.Host {
 		Room:             a.Room,
 		History:          a.History,
 		Failovers:        a.Failovers,
+		HookRisks:        a.HookRisks,
 		Assess:           a.Assess,
 		CanTake:          a.CanTake,
 		Differences:      a.Differences,

@@ -1,0 +1,100 @@
+// Package hooks finds and runs the programs that libvirt calls when a QEMU starts or stops. It has no goroutines.
+//
+// A replica has its guest's name, so only the mark in its XML tells a hook that it is not the guest. libvirt calls no
+// hook when a replica takes over.
+package hooks
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/hamgr/hamgr/internal/safetext"
+)
+
+// Dir is libvirt's directory for hooks. Tests replace it.
+var Dir = "/etc/libvirt/hooks"
+
+// Hook is one program. A path that cannot be examined is a Hook with an error, because libvirt may still run it.
+type Hook struct {
+	Path    string
+	Content []byte
+	Err     error
+}
+
+// List returns this host's hooks for QEMU, in the order in which libvirt calls them.
+func List() (list []Hook) {
+	paths, more := []string{filepath.Join(Dir, "qemu")}, filepath.Join(Dir, "qemu.d")
+	entries, err := os.ReadDir(more)
+	if err != nil && !isAbsent(err) {
+		list = append(list, Hook{Path: more, Err: err})
+	}
+	for _, entry := range entries {
+		paths = append(paths, filepath.Join(more, entry.Name()))
+	}
+
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		if isAbsent(err) || err == nil && (!info.Mode().IsRegular() || info.Mode()&0o111 == 0) {
+			continue
+		}
+		content, err := os.ReadFile(path)
+		list = append(list, Hook{path, content, err})
+	}
+	return list
+}
+
+func isAbsent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}
+
+// markTest matches state="waiting" in the forms that it has in shell scripts, XPath and Python.
+var markTest = regexp.MustCompile(`state\W{0,6}=\W{0,3}["'.]waiting`)
+
+// LooksForMark reports whether a script or a binary contains a test for the mark of a replica, outside of comment lines.
+func (h Hook) LooksForMark() bool {
+	for line := range bytes.Lines(h.Content) {
+		isComment := bytes.HasPrefix(bytes.TrimSpace(line), []byte("#"))
+		if !isComment && markTest.Match(line) {
+			return true
+		}
+	}
+	return false
+}
+
+// Split divides this host's hooks into those that look for the mark, and those that would mistake a replica for its guest.
+func Split() (aware, unaware []Hook) {
+	for _, h := range List() {
+		if h.LooksForMark() {
+			aware = append(aware, h)
+		} else {
+			unaware = append(unaware, h)
+		}
+	}
+	return aware, unaware
+}
+
+// outputWait is how long Started reads the output of processes that a hook has left running.
+const outputWait = time.Second
+
+// Started calls the hook as libvirt does once a guest is running. The end of ctx kills the hook.
+func (h Hook) Started(ctx context.Context, guest, xml string) error {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(ctx, h.Path, guest, "started", "begin", "-")
+	cmd.Env, cmd.Dir = []string{"LC_ALL=C", "PATH=" + os.Getenv("PATH")}, "/"
+	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = strings.NewReader(xml), &stderr, outputWait
+	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		said := safetext.Line(strings.TrimSpace(stderr.String()), safetext.MaxForeign)
+		return fmt.Errorf("run the hook %s: %w%s", h.Path, err, strings.TrimSuffix(": "+said, ": "))
+	}
+	return nil
+}
