@@ -64,9 +64,9 @@ var Table = []Difference{
 		Effect: "outgoing packets wait for replication, which adds latency and reduces throughput",
 	}, {
 		Code: "pauses", Modes: checkpointed,
-		Effect: "libvirt reports each checkpoint as a pause, so virsh shutdown and domfsfreeze sometimes fail, " +
-			"and virsh suspend can report success while the guest keeps running",
-		Advice: "run such scripts with hamgr solo, and use hamgr backup instead of copying a suspended guest's image",
+		Effect: "libvirt reports each checkpoint as a pause, so virsh list can show the guest as paused, " +
+			"and calls from programs other than virsh can fail or, like a suspend, have no effect",
+		Advice: "run such programs with hamgr solo, and use hamgr backup instead of copying a suspended guest's image",
 	}, {
 		Code: "commands", Modes: allModes,
 		Effect: "virsh cannot migrate, save or snapshot the guest, and must not resize its disks or attach devices",

@@ -10,6 +10,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/primary/guestwatch"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/agent/trace"
+	"github.com/hamgr/hamgr/hamgr/agent/virsh"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -37,6 +38,7 @@ const (
 type checkpoints struct {
 	modeBase
 	input     *inputCopies
+	virsh     virshGuard
 	throttled *atomic.Bool // receives whether the operator should be told about flow control
 
 	source      source     // nil until the memory has been copied
@@ -55,6 +57,11 @@ type checkpoints struct {
 	stalled     time.Duration // how long that checkpoint has waited for stalled storage
 	commitTime  time.Duration // how long the latest commit took
 	keptInput   uint64        // the packets that the backup host held at that commit
+}
+
+// virshGuard is the part of virsh.Guard that checkpoints uses.
+type virshGuard interface {
+	Await(ctx context.Context, limit time.Duration) time.Duration
 }
 
 // resumption is the time at which the guest was seen running again, or the reason why it was not.
@@ -143,7 +150,24 @@ func (c *checkpoints) runEpoch() error {
 		return err
 	}
 	c.disks.AwaitCredit(c.flow.longestRun() - time.Since(c.resumed))
-	return c.awaitCapturable()
+	return c.awaitVirsh(c.awaitCapturable, c.suspension.byUser)
+}
+
+// awaitVirsh waits until the guest can be captured while no virsh command for it is running. Such a command may change
+// the guest's state, so capturable is called again after each. The limit starts again if the guest has been suspended.
+func (c *checkpoints) awaitVirsh(capturable func() error, suspended func() bool) error {
+	for left := virsh.MaxDelay; ; {
+		if err := capturable(); err != nil {
+			return err
+		}
+		waited := c.virsh.Await(c.ctx, min(left, c.flow.longestRun()-time.Since(c.resumed)))
+		if waited == 0 {
+			return nil
+		}
+		if left -= waited; suspended() {
+			left = virsh.MaxDelay
+		}
+	}
 }
 
 // beginEpoch accounts for the previous checkpoint, whose pause ended at the given time.

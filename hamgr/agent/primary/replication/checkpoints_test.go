@@ -208,3 +208,42 @@ func TestEpochDoesNotBeginWithoutAResumption(t *testing.T) {
 		t.Errorf("got %v, want the error of the stream", got.err)
 	}
 }
+
+// endlessVirsh is a script whose commands follow each other without a gap.
+type endlessVirsh struct{}
+
+func (endlessVirsh) Await(_ context.Context, limit time.Duration) time.Duration {
+	takes := max(min(limit, 40*time.Millisecond), 0)
+	time.Sleep(takes)
+	return takes
+}
+
+func TestVirshDelaysACheckpointOnlyBriefly(t *testing.T) {
+	const ms = time.Millisecond
+	errGone := errors.New("the guest is gone")
+	for _, c := range []struct {
+		name             string
+		flow             flowControl
+		suspends, failAt int // counted in commands
+		want             time.Duration
+	}{
+		{name: "a quiet guest", want: 300 * ms},
+		{name: "a guest that is suspended twice", suspends: 2, want: 380 * ms},
+		{name: "a guest that would outgrow its budget", flow: flowControl{exceeded: true, longest: 100 * ms}, want: 90 * ms},
+		{name: "a guest that a command destroys", failAt: 2, want: 80 * ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, began, commands := newFixture(t, core.Buffer), time.Now(), -1
+			f.checkpoints.virsh, f.checkpoints.flow, f.checkpoints.resumed = endlessVirsh{}, c.flow, began.Add(-10*ms)
+			err := f.checkpoints.awaitVirsh(func() error {
+				if commands++; c.failAt > 0 && commands == c.failAt {
+					return errGone
+				}
+				return nil
+			}, func() bool { return commands < c.suspends })
+			if took := time.Since(began); took != c.want || errors.Is(err, errGone) != (c.failAt > 0) {
+				t.Errorf("%s: waited for %v with the error %v, want %v", c.name, took, err, c.want)
+			}
+		})
+	}
+}
