@@ -40,6 +40,9 @@ func (s State) PresentName(name, uuid string) string {
 	return cmp.Or(last, name)
 }
 
+// MissingImageLevel is the first level with Remarks.MissingImage.
+const MissingImageLevel = 15
+
 // noteDisks applies DisksOlder and DisksNewest. It records that a guest has been rolled back, or will be at its next
 // start. With LeavesNewer the guest has already started, so its existing copies are protected from deletion. The
 // command also applies to a guest whose protection has ended, and may then come from any host.
@@ -75,6 +78,9 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 	}
 
 	p.OlderDisks = text
+	if p.Phase == Off {
+		p.MissingImage = c.MissingImage
+	}
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation
 	}

@@ -62,9 +62,6 @@ func (f forecast) alreadyDown(before, after Protection) string {
 // outcomeWithoutDecisions returns a clause for what happens to a guest if node fails and the cluster cannot decide.
 // That depends on whether the guest's output needs commits from the backup host, a lease, or neither.
 func outcomeWithoutDecisions(p Protection, node string) string {
-	buffered := p.Phase == Protected && p.modeBuffers()
-	gated := p.OnLoss == OnLossRestart || p.Mode == Checkpoint && p.Phase != Solo
-	leased := gated && !buffered && !p.Function
 	switch {
 	case p.Phase == Lost:
 		return ""
@@ -72,10 +69,19 @@ func outcomeWithoutDecisions(p Protection, node string) string {
 		return "; the guest stays down"
 	case p.Phase == Recovering:
 		return "; the guest may stay down"
-	case leased || buffered && node == p.Backup:
+	case p.OutputNeedsLease() || p.OutputNeedsCommits() && node == p.Backup:
 		return "; the guest keeps running, but is unreachable"
 	}
 	return keepsRunning
+}
+
+// OutputNeedsCommits reports whether a running guest's packets leave only after its backup host has acknowledged them.
+func (p Protection) OutputNeedsCommits() bool { return p.Phase == Protected && p.modeBuffers() }
+
+// OutputNeedsLease reports whether a running guest's packets leave only while the managers renew its host's lease.
+func (p Protection) OutputNeedsLease() bool {
+	gated := p.OnLoss == OnLossRestart || p.Mode == Checkpoint && p.Phase != Solo
+	return gated && !p.OutputNeedsCommits() && !p.Function
 }
 
 const (

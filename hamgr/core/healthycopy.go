@@ -40,6 +40,12 @@ func (s State) HealthyCopy(p Protection) (host string) {
 	return p.Backup
 }
 
+// SendsFinalWrites reports whether a guest has just shut down with a replica, which is about to become complete.
+func (p Protection) SendsFinalWrites(now time.Time) bool {
+	justLeft := p.Spare.Of.Equal(p.Since) && within(finalWritesPatience, p.Since, now)
+	return p.Phase == Off && justLeft && !p.Spare.Complete && !p.Spare.Ran && p.Transfer.Host == ""
+}
+
 // AwaitsFinalWrites reports whether a guest has just shut down on storage that has failed, or may have. A start would
 // keep its replica from becoming complete.
 func (s State) AwaitsFinalWrites(p Protection, now time.Time) bool {

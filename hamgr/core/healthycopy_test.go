@@ -149,3 +149,79 @@ func TestOnlyAStoppedGuestWithAReplicaAwaitsFinalWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestSendsFinalWrites(t *testing.T) {
+	shutdown := time.Unix(100, 0)
+	for name, c := range map[string]struct {
+		change func(*Protection)
+		after  time.Duration
+		want   bool
+	}{
+		"a clean shutdown":    {func(*Protection) {}, finalWritesPatience - 1, true},
+		"they are late":       {func(*Protection) {}, finalWritesPatience, false},
+		"they have arrived":   {func(p *Protection) { p.Spare.Complete = true }, 0, false},
+		"an older replica":    {func(p *Protection) { p.Spare.Of = time.Unix(99, 0) }, 0, false},
+		"it has moved":        {func(p *Protection) { p.Spare.Ran = true }, 0, false},
+		"it needs a new copy": {func(p *Protection) { p.Transfer.Host = "h3" }, 0, false},
+		"it runs solo":        {func(p *Protection) { p.Phase = Solo }, 0, false},
+	} {
+		var p Protection
+		p.Phase, p.Since, p.Spare = Off, shutdown, Spare{Node: "h2", Of: shutdown}
+		if c.change(&p); p.SendsFinalWrites(shutdown.Add(c.after)) != c.want {
+			t.Errorf("%s: got %t, want %t", name, !c.want, c.want)
+		}
+	}
+}
+
+func TestStartsNormally(t *testing.T) {
+	start := time.Unix(100, 0)
+	for name, c := range map[string]struct {
+		change func(*Protection)
+		after  time.Duration
+		want   bool
+	}{
+		"it boots":             {func(p *Protection) { p.Phase, p.Starting = Recovering, true }, 0, true},
+		"a failover":           {func(p *Protection) { p.Phase = Recovering }, 0, false},
+		"it awaits a replica":  {func(*Protection) {}, startPatience - 1, true},
+		"that takes long":      {func(*Protection) {}, startPatience, false},
+		"it was never off":     {func(p *Protection) { p.WasOff = false }, 0, false},
+		"it has had a replica": {func(p *Protection) { p.OutputFenced = true }, 0, false},
+		"it has crashed":       {func(p *Protection) { p.Starts = 1 }, 0, false},
+		"a host has refused":   {func(p *Protection) { p.Refusals = 1 }, 0, false},
+		"hamgr solo":           {func(p *Protection) { p.Alone = start.Add(time.Minute) }, 0, false},
+	} {
+		var p Protection
+		p.Phase, p.Since, p.WasOff = Solo, start, true
+		if c.change(&p); p.StartsNormally(start.Add(c.after)) != c.want {
+			t.Errorf("%s: got %t, want %t", name, !c.want, c.want)
+		}
+	}
+}
+
+func TestMissingImageLastsWhileTheGuestIsOffOnItsHost(t *testing.T) {
+	var p Protection
+	p.Domain, p.UUID, p.Primary, p.Phase, p.Generation = "g", "u", "h1", Off, 1
+	s := State{Protections: map[string]Protection{"g": p}}
+	report := func(path string) Protection {
+		t.Helper()
+		c := Command{Kind: DisksNewest, Domain: "g", Generation: 1, MissingImage: path}
+		if _, _, err := noteDisks(&s, c.Sanitised()); err != nil {
+			t.Fatal(err)
+		}
+		return s.Protections["g"]
+	}
+
+	p = report("/a\n")
+	if got := p.startAdvice(time.Time{}); !strings.Contains(got, "its image "+CleanText("/a\n")+" is missing") {
+		t.Errorf("got %q, want the missing image", got)
+	}
+	moved, started := p, p
+	moved.moveOff()
+	started.Phase = Solo
+	started.clearForeign()
+	back := report("")
+	s.Protections = map[string]Protection{"g": started}
+	if got := moved.MissingImage + started.MissingImage + back.MissingImage + report("/late").MissingImage; got != "" {
+		t.Errorf("got %q, want it forgotten after a move, a start and its return", got)
+	}
+}

@@ -87,6 +87,10 @@ var guestRules = []rule[*Protection]{
 		return !p.runs() || p.Unflushed.Host == "" || p.HasUnflushedDisks()
 	}},
 
+	{"only a guest that is off has a missing image", func(p *Protection) bool {
+		return p.Phase == Off || p.MissingImage == ""
+	}},
+
 	// Moves and seeds.
 	{"only a protected guest is moving or degraded", func(p *Protection) bool {
 		return p.Phase == Protected || !p.Moving && p.Degraded == ""

@@ -25,7 +25,7 @@ func TestEachRuleRejectsAnIllegalState(t *testing.T) {
 		off + `"output_fenced":false,"power":{"time":"2020-01-01T00:00:00Z"}`, `"domain":"g2"`, `"on_loss":"restart"`,
 		`"former_paused":true`, `"unfinished":"h3"`, `"transfer":{"host":"h3"}`,
 		off + `"output_fenced":false,"transfer":{"host":"h3","requested":true}`, `"image_hosts":[{"name":"h1"},{"name":"h1"}]`,
-		`"failback":{"started":true}`,
+		`"failback":{"started":true}`, `"missing_image":"/a"`,
 	}
 	clusters := []string{
 		`"nodes":{"h1":{"reported":true},"h2":{"reported":true}}`, `"parts":{"h9":[]}`,

@@ -56,6 +56,8 @@ type Command struct {
 	// BootSpare, it is set if the replica is on the previous primary.
 	Spare *Spare `json:"spare,omitempty"`
 
+	MissingImage string `json:"missing_image,omitempty"` // DisksOlder, DisksNewest: the new Remarks.MissingImage
+
 	// Closes, for BypassClosed, is the Bypass.Closing that the primary confirms.
 	Closes uint64 `json:"closes,omitempty"`
 

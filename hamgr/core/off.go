@@ -1,6 +1,9 @@
 package core
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // A protection stays in place when its guest is shut down.
 //
@@ -70,6 +73,16 @@ func started(_ State, p *Protection, _ Command) (Event, error) {
 	p.abandonTransfer()
 	p.forgetRefusals()
 	return Event{Node: p.Primary}, nil
+}
+
+// startPatience is how long each step of an ordinary start may take: the boot, and the choice of a backup host.
+const startPatience = time.Minute
+
+// StartsNormally reports whether a guest that was off is being started or is about to get its replica, and nothing has
+// failed or taken long.
+func (p Protection) StartsNormally(now time.Time) bool {
+	awaitsReplica := p.Phase == Solo && p.WasOff && !p.OutputFenced && p.Starts == 0 && p.Refusals == 0 && !p.soloOrdered(now)
+	return (p.Recovery() == RecoveryStart || awaitsReplica) && within(startPatience, p.Since, now)
 }
 
 // ReplicaHost returns the host with a guest's replica, or "". That of a guest that is off may be stale.

@@ -36,6 +36,19 @@ func (s State) OffAdvice(p Protection) string {
 	return p.OffAdvice()
 }
 
+// DescribeMissingImage returns a clause about Remarks.MissingImage.
+func (p Protection) DescribeMissingImage() string {
+	return "its image " + p.MissingImage + " is missing or unreadable on " + p.Primary
+}
+
+// MissingImageAdvice says what to do about Remarks.MissingImage.
+func (p Protection) MissingImageAdvice() string {
+	if p.Spare.Node == "" {
+		return "make the image available again, or restore a backup"
+	}
+	return "make the image available again, or " + p.OffAdvice()
+}
+
 // LostDisksAdvice says what to do about a guest whose disks on its primary cannot be used.
 func (p Protection) LostDisksAdvice() string {
 	switch repair := "repair or mount the storage on " + p.Primary; {

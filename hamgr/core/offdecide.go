@@ -34,6 +34,8 @@ func (p Protection) startAdvice(now time.Time) string {
 	switch faults := describeFaults(p.Faults(now)); {
 	case p.startFailure() != "": // That fault says that the guest is off.
 		return "it needs attention: " + faults + "; fix the cause, then " + start
+	case p.MissingImage != "":
+		return "it needs attention: it is off, and " + p.DescribeMissingImage() + "; " + p.MissingImageAdvice()
 	case faults != "":
 		return "it needs attention: it is off, and " + faults + "; " + start + " to start it"
 	}

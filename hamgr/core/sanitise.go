@@ -24,6 +24,7 @@ func (c Command) Sanitised() Command {
 	if c.Kind != Together {
 		c.Cause = CleanText(c.Cause)
 	}
+	c.MissingImage = CleanText(c.MissingImage)
 	if c.Spare != nil {
 		spare := *c.Spare
 		spare.NotBooted = CleanText(spare.NotBooted)

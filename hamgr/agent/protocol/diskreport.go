@@ -21,6 +21,7 @@ type DiskFinding struct {
 	Warning   string // empty unless the guest runs from outdated disks, or will after its next start
 	RunsOlder bool   // it already runs from them
 	Replaced  bool   // somebody may have exchanged its images
+	Missing   string // the path of a missing image of a guest that is off
 }
 
 // DiskReport returns the command that tells the cluster of a finding, and whether the cluster needs to be told.
@@ -43,5 +44,8 @@ func DiskReport(node, name string, s core.State, found DiskFinding) (c core.Comm
 	if found.Warning != "" {
 		c.Kind, c.Cause = core.DisksOlder, found.Warning
 	}
-	return c, found.Warning != knownWarning || c.LeavesNewer
+	if p.Phase == core.Off && s.Level() >= core.MissingImageLevel {
+		c.MissingImage = core.CleanText(found.Missing)
+	}
+	return c, found.Warning != knownWarning || c.LeavesNewer || c.MissingImage != p.MissingImage
 }

@@ -80,3 +80,25 @@ func TestDiskReport(t *testing.T) {
 		}
 	}
 }
+
+func TestReportOfAMissingImage(t *testing.T) {
+	for name, c := range map[string]struct {
+		phase               core.Phase
+		runID, known, found string
+		want                string
+		needed              bool
+	}{
+		"it is gone":      {core.Off, core.NewRunID("x"), "", "/a", "/a", true},
+		"that is known":   {core.Off, core.NewRunID("x"), "/a", "/a", "/a", false},
+		"it is back":      {core.Off, core.NewRunID("x"), "/a", "", "", true},
+		"the guest runs":  {core.Solo, core.NewRunID("x"), "", "/a", "", false},
+		"a host is older": {core.Off, "x/14", "", "/a", "", false},
+	} {
+		var p core.Protection
+		p.UUID, p.Phase, p.MissingImage = "u", c.phase, c.known
+		s := core.State{Nodes: map[string]core.Node{"h2": {RunID: c.runID}}, Protections: map[string]core.Protection{"g": p}}
+		if got, needed := DiskReport("h1", "g", s, DiskFinding{Missing: c.found}); got.MissingImage != c.want || needed != c.needed {
+			t.Errorf("%s: got %q and needed = %t, want %q and %t", name, got.MissingImage, needed, c.want, c.needed)
+		}
+	}
+}
