@@ -29,6 +29,11 @@ func (r *Reconciler) ReportDisks(ctx context.Context, s core.State, name string)
 	if problem := disks.Problem(); problem != "" {
 		found.Warning = core.CleanText(problem + "; " + disks.Advice())
 	}
+	if p := s.Protections[name]; p.Phase == core.Off && p.Primary == r.node.Name {
+		if found.Missing, err = r.checkOff(ctx, p, disks); err != nil {
+			return err
+		}
+	}
 	c, needed := protocol.DiskReport(r.node.Name, name, s, found)
 	if !needed {
 		return nil

@@ -13,6 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -35,6 +37,8 @@ type guest struct {
 	labelled, recorded, repaired    bool
 	tracked, watched, disksChanged  bool
 	disks                           apiv1.GuestDisks
+	definition                      *libvirtxml.Domain
+	edited                          bool
 
 	job, replica, busy, optionsUsed bool
 }
@@ -287,6 +291,7 @@ func (h fakeHost) IsolatedGuests() (map[string]bool, error) {
 func (h fakeHost) Inspect(_ context.Context, name string) (info virt.Info, err error) {
 	err = h.on("Inspect", name, func(g *guest) {
 		info = virt.Info{UUID: name, State: g.state, Reason: g.reason, PID: 42, NICs: []virt.NIC{{Tap: name}}}
+		info.Domain = g.definition
 		if g.pidUnknown {
 			info.PID = 0
 		}
@@ -420,6 +425,17 @@ func (h fakeHost) RemoveBitmaps(_ context.Context, name string) error {
 
 func (h fakeHost) DisksChanged(p core.Protection, _ virt.Info) bool {
 	return h.w.guest(p.Domain).disksChanged
+}
+
+func (h fakeHost) SettingsChanged(p core.Protection, _ virt.Info) bool {
+	return h.w.guest(p.Domain).edited
+}
+
+func (fakeHost) MissingBacking(_ context.Context, path string) string {
+	if strings.Contains(path, "orphan") {
+		return "/template"
+	}
+	return ""
 }
 
 func (h fakeHost) WatchImages(p core.Protection, isOff func() bool) error {

@@ -57,6 +57,8 @@ type host interface {
 	TrackWrites(ctx context.Context, p core.Protection)
 	RemoveBitmaps(ctx context.Context, name string) error
 	DisksChanged(p core.Protection, info virt.Info) bool
+	SettingsChanged(p core.Protection, info virt.Info) bool
+	MissingBacking(ctx context.Context, path string) string
 	WatchImages(p core.Protection, isOff func() bool) error
 }
 
@@ -170,6 +172,14 @@ func (h realHost) RemoveBitmaps(ctx context.Context, name string) error {
 
 func (h realHost) DisksChanged(p core.Protection, info virt.Info) bool {
 	return primary.ImagesChanged(h.n, p) || primary.DisksRedefined(h.n, p, info)
+}
+
+func (h realHost) SettingsChanged(p core.Protection, info virt.Info) bool {
+	return primary.SettingsChanged(h.n, p, info)
+}
+
+func (realHost) MissingBacking(ctx context.Context, path string) string {
+	return primary.MissingBacking(ctx, path)
 }
 
 func (h realHost) WatchImages(p core.Protection, isOff func() bool) error {

@@ -3,9 +3,15 @@ package localguests
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -45,9 +51,7 @@ func (r *Reconciler) followWrites(ctx context.Context, p core.Protection, info v
 	}
 
 	if p.Spare.Complete && r.host.DisksChanged(p, info) {
-		return r.propose(ctx, core.Command{ // The replica is no longer complete.
-			Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node},
-		})
+		return r.outdateReplica(ctx, p)
 	}
 
 	isOff := func() bool {
@@ -58,6 +62,42 @@ func (r *Reconciler) followWrites(ctx context.Context, p core.Protection, info v
 		return false, fmt.Errorf("record the state of the guest's images: %w", err)
 	}
 	return false, nil
+}
+
+// outdateReplica reports that the replica of a guest that is off is no longer complete. The leader then has it updated.
+func (r *Reconciler) outdateReplica(ctx context.Context, p core.Protection) (accepted bool, err error) {
+	return r.propose(ctx, core.Command{
+		Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node},
+	})
+}
+
+// checkOff returns the path of a missing image that a guest needs for its next start. It also has the replica updated
+// after an edit of the guest's definition or firmware state. That waits while the disks cannot be copied, because the
+// replica may then be the only way to start the guest.
+func (r *Reconciler) checkOff(ctx context.Context, p core.Protection, disks apiv1.GuestDisks) (missing string, _ error) {
+	info, err := r.inspect(ctx, p.Domain)
+	if err != nil || info.UUID != p.UUID || !info.IsOff() {
+		return "", err
+	}
+	copyable := disks.Problem() == "" && r.node.Cluster.State().TransferObstacle(p) == ""
+	for _, d := range disks.Disks {
+		hasTarget := func(defined *libvirtxml.DomainDisk) bool { return defined.Target.Dev == d.Target }
+		switch {
+		case !slices.ContainsFunc(guestxml.WritableDisks(info.Domain), hasTarget): // It has been detached.
+		case d.Error != "" && strings.HasPrefix(d.Newest, "/dev/"): // A hook may activate it for each start.
+			copyable = false
+		case d.Gone || d.Error != "":
+			return d.Newest, nil
+		case d.Format == "qcow2" && !d.Own: // The base of one of hamgr's overlays may be set aside.
+			if missing = r.host.MissingBacking(ctx, d.Newest); missing != "" {
+				return missing, nil
+			}
+		}
+	}
+	if copyable && p.Spare.Complete && r.host.SettingsChanged(p, info) {
+		_, err = r.outdateReplica(ctx, p)
+	}
+	return "", err
 }
 
 // NoteOffGuests writes a note for each guest that has just been protected while it is off. Without a note, the

@@ -4,6 +4,9 @@ import (
 	"slices"
 	"testing"
 
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
@@ -77,4 +80,72 @@ func TestImagesAreWatchedOnlyWhileTheGuestIsKnownToBeOff(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEditsAndMissingImagesOfAGuestThatIsOff(t *testing.T) {
+	definition := new(libvirtxml.Domain)
+	check.Must(t, definition.Unmarshal(
+		`<domain><devices><disk type="file"><source file="/a"/><target dev="vda"/></disk></devices></domain>`))
+	for name, c := range map[string]struct {
+		disk   apiv1.DiskFile
+		change func(*guest, *core.Protection)
+
+		missing  string
+		outdated bool
+	}{
+		"an edit":              {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Format: "qcow2"}, outdated: true},
+		"no edit":              {change: func(g *guest, _ *core.Protection) { g.edited = false }},
+		"a stale replica":      {change: func(_ *guest, p *core.Protection) { p.Spare.Complete = false }},
+		"it has started":       {change: func(g *guest, _ *core.Protection) { g.state = running }},
+		"it is about to start": {change: func(_ *guest, p *core.Protection) { p.Booted = true }},
+		"a namesake":           {change: func(_ *guest, p *core.Protection) { p.UUID = "other" }},
+		"another host's guest": {change: func(_ *guest, p *core.Protection) { p.Primary = "h2" }},
+		"an older image":       {disk: apiv1.DiskFile{Target: "vda", Newest: "/b", Defined: "/a"}},
+		"a deleted image":      {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Gone: true}, missing: "/a"},
+		"an unmounted share":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Error: "no file"}, missing: "/a"},
+		"a deleted volume":     {disk: apiv1.DiskFile{Target: "vda", Newest: "/dev/a", Gone: true}, missing: "/dev/a"},
+		"an inactive volume":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/dev/a", Error: "no file"}},
+		"a detached disk":      {disk: apiv1.DiskFile{Target: "vdb", Newest: "/b", Gone: true}, outdated: true},
+		"a deleted template":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "qcow2"}, missing: "/template"},
+		"a raw image":          {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "raw"}, outdated: true},
+		"an overlay":           {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "qcow2", Own: true}, outdated: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				g := guest{state: off, edited: true, definition: definition, disks: apiv1.GuestDisks{Disks: []apiv1.DiskFile{c.disk}}}
+				p := w.protect("web1", "h1", core.Off, func(p *core.Protection) {
+					if p.Spare = (core.Spare{Node: "h2", Complete: true}); c.change != nil {
+						c.change(&g, p)
+					}
+				})
+				w.define("web1", g)
+				s := core.State{Protections: map[string]core.Protection{"web1": p}}
+				check.Must(w.t, w.ReportDisks(w.t.Context(), s, "web1"))
+
+				missing := ""
+				for _, command := range w.proposed {
+					missing += command.MissingImage
+				}
+				if outdated := w.told(core.SpareFound); missing != c.missing || outdated != c.outdated {
+					w.t.Errorf("got the missing image %q and outdated = %t, want %q and %t", missing, outdated, c.missing, c.outdated)
+				}
+			})
+		})
+	}
+}
+
+func TestMissingImageIsNotWithdrawnWhileLibvirtFails(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.define("web1", guest{state: off})
+		w.protect("web1", "h1", core.Off, func(p *core.Protection) { p.MissingImage = "/a" })
+		w.fail("Inspect web1", errInjected)
+		w.pass(roundInterval)
+		w.wantCalls("Propose web1", 0)
+
+		w.fail("Inspect web1", nil)
+		w.pass(2 * diskCheckInterval)
+		if !w.told(core.DisksNewest) {
+			w.t.Errorf("got the commands %+v, want the report withdrawn", w.proposed)
+		}
+	})
 }

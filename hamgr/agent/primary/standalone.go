@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/primary/bootcheck"
 	"github.com/hamgr/hamgr/hamgr/agent/primary/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/primary/replication"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -50,4 +51,14 @@ func WatchImages(n *node.Node, p core.Protection, isOff func() bool) error {
 // DisksRedefined reports whether the definition of a guest that is off has a disk that its replica lacks.
 func DisksRedefined(n *node.Node, p core.Protection, info virt.Info) bool {
 	return diskmirror.DisksRedefined(n, p, info)
+}
+
+// SettingsChanged reports whether the definition or the firmware state of a guest that is off differs from its replica's.
+func SettingsChanged(n *node.Node, p core.Protection, info virt.Info) bool {
+	return diskmirror.SettingsChanged(n, p, info)
+}
+
+// MissingBacking returns the backing file of a qcow2 image that is known not to exist, or "".
+func MissingBacking(ctx context.Context, path string) string {
+	return bootcheck.MissingBacking(ctx, path)
 }

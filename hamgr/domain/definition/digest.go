@@ -42,6 +42,13 @@ func digestXML(xml string) (string, error) {
 	return digestDomain(d)
 }
 
+// Digest identifies the user's settings in a domain's XML. It ignores what libvirt and hamgr add. XML that cannot be
+// parsed has the digest "".
+func Digest(xml string) string {
+	digest, _ := digestXML(xml)
+	return digest
+}
+
 // digestWithoutImages is like digestXML, but ignores where the writable disks are stored. If requiredDir is not empty
 // and one of those disks is outside it, the result is "".
 func digestWithoutImages(xml, requiredDir string) (string, error) {

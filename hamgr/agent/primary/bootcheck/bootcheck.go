@@ -112,6 +112,15 @@ func findLoss(ctx context.Context, n *node.Node, info virt.Info) error {
 	return nil
 }
 
+// MissingBacking returns the backing file of a qcow2 image that is known not to exist, or "".
+func MissingBacking(ctx context.Context, path string) string {
+	if !filepath.IsAbs(path) {
+		return ""
+	}
+	missing, _ := storageid.Once(ctx, diskTimeout, "read "+path, func() (string, error) { return findMissing(path, false) })
+	return missing
+}
+
 // findMissing reads what QEMU reads first of an image and of its backing files, and returns the one that does not exist.
 func findMissing(path string, isRaw bool) (missing string, err error) {
 	chain, err := storage.BackingChain(path)

@@ -275,3 +275,14 @@ func TestBackingFileIsMissingOnlyIfThatIsKnown(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingBacking(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	check.Must(t, os.WriteFile("image", qcow2.Header{BackingFile: dir + "/gone"}.Bytes(), 0o600))
+	for path, want := range map[string]string{dir + "/image": dir + "/gone", "rbd:pool/image": "", "image": ""} {
+		if got := MissingBacking(t.Context(), path); got != want {
+			t.Errorf("%s: got %q, want %q", path, got, want)
+		}
+	}
+}

@@ -60,22 +60,23 @@ func (t *Tracker) sendLastWrites(ctx context.Context, o *core.Protection) {
 
 // recordAndSend records the state of the guest's images under a new session, and then sends the writes in it.
 func (l *lastWrites) recordAndSend(ctx context.Context, n *node.Node, o core.Protection) error {
-	note := imagesNote{Session: rand.Text(), Images: l.images, Certain: l.certain}
+	xml := l.definition(ctx, n)
+	note := imagesNote{Session: rand.Text(), Images: l.images, Certain: l.certain, Settings: settingsOf(xml, l.of.Info.Domain)}
 	if !l.certain {
 		note.Images = imagesOf(l.of.Volumes)
 	}
 	if err := note.save(n, o.UUID); err != nil {
 		return fmt.Errorf("record the state of the images: %w", err)
 	}
-	return l.send(ctx, n, o, note.Session)
+	return l.send(ctx, n, o, note.Session, xml)
 }
 
 // send commits the writes on the backup host, as the only epoch of a new session.
-func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, session string) error {
+func (l *lastWrites) send(ctx context.Context, n *node.Node, o core.Protection, session, xml string) error {
 	state := n.Cluster.State()
 	hello := wire.Hello{
 		Domain: o.Domain, UUID: o.UUID, Primary: o.Primary, Generation: o.Generation, RaftIndex: state.Index,
-		DomainXML: l.definition(ctx, n), MemoryBytes: l.of.Info.MemoryBytes, Disks: node.WireDisks(l.of.Volumes),
+		DomainXML: xml, MemoryBytes: l.of.Info.MemoryBytes, Disks: node.WireDisks(l.of.Volumes),
 		Boot: true, Last: true, Session: session, Known: []wire.Moment{l.since},
 	}
 	hello.NextXML, _ = n.Libvirt.PersistentDefinition(ctx, o.Domain) // The writes matter more than pending changes.

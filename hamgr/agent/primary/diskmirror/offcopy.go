@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -78,6 +79,12 @@ func ObserveOff(disks []image.Disk) OffImages {
 	return OffImages{disks, note}
 }
 
+// WithSettings adds the present state of the guest's definition and of its firmware's files.
+func (o OffImages) WithSettings(info virt.Info) OffImages {
+	o.note.Settings = settingsOf(info.XML, info.Domain)
+	return o
+}
+
 // Known returns the commit that the images are certain to equal, if there is one.
 func (o OffImages) Known(n *node.Node, uuid string) []wire.Moment {
 	last, _, _ := imagesRecord(n, uuid).Load() // Without the note, checksums are compared.
@@ -96,7 +103,7 @@ func (o OffImages) Check(ctx context.Context) error {
 		return err
 	}
 	now := ObserveOff(o.disks).note
-	if !slices.Equal(now.Images, o.note.Images) || !slices.Equal(now.Ctimes, o.note.Ctimes) {
+	if !slices.Equal(now.Images, o.note.Images) || !slices.Equal(now.Ctimes, o.note.Ctimes) || anyChanged(o.note.Settings.Firmware) {
 		return errImagesChanged
 	}
 	return nil

@@ -226,12 +226,13 @@ func TestTransferRecordsTheDisksAsASessionWould(t *testing.T) {
 
 func TestOldReplicaIsWithdrawnBeforeATransfer(t *testing.T) {
 	for name, c := range map[string]struct {
-		complete, redefined bool
-		want                error
+		complete, redefined, edited bool
+		want                        error
 	}{
-		"another image":       {true, true, core.ErrWrongPhase},
-		"the same image":      {true, false, nil},
-		"a replica with gaps": {false, true, nil},
+		"another image":       {true, true, false, core.ErrWrongPhase},
+		"other settings":      {true, false, true, core.ErrWrongPhase},
+		"the same image":      {true, false, false, nil},
+		"a replica with gaps": {false, true, false, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := siteWithTransfer(t)
@@ -241,7 +242,11 @@ func TestOldReplicaIsWithdrawnBeforeATransfer(t *testing.T) {
 				recorded.Image.Path += ".old"
 				check.Must(t, os.WriteFile(recorded.Image.Path, nil, 0o600))
 			}
-			check.Must(t, diskmirror.ObserveOff([]image.Disk{recorded}).Record(s.node, offUUID, "first"))
+			images := diskmirror.ObserveOff([]image.Disk{recorded})
+			if c.edited {
+				images = images.WithSettings(virt.Info{XML: "<domain><memory>1</memory></domain>"})
+			}
+			check.Must(t, images.Record(s.node, offUUID, "first"))
 			s.at[string(core.SpareFound)] = func() error { return core.ErrWrongPhase }
 			if err := s.attempt(t.Context()).prepare([]image.Disk{s.disk}); !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
