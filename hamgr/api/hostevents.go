@@ -90,6 +90,9 @@ func (s *Server) handleHostEvent(ctx context.Context, r *http.Request, e hostEve
 		s.failOverFrom(r.Context(), e.Host, e.describe(s.user(r)))
 	case st.Nodes[e.Host].Reported && !s.Cluster.State().Nodes[e.Host].Reported:
 		outcome = apiv1.EventUndrained
+		if s.isDown(e.Host) {
+			why = "it is still down, and takes no guests"
+		}
 	}
 	return outcome, why, nil
 }

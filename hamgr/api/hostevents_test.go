@@ -11,6 +11,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // newMonitored returns a cluster with the given policies.
@@ -213,5 +214,25 @@ func TestTooManyHostEvents(t *testing.T) {
 	}
 	if got := w.tell(t, doctors("h1", "up", "", 0)); got.Done != apiv1.EventUndrained {
 		t.Errorf("got %+v for the recovery of h1, want it to be undrained despite the rate limit", got)
+	}
+}
+
+func TestHostThatIsDownIsNotCalledBackInService(t *testing.T) {
+	for _, state := range []string{alive, silent} {
+		w := newMonitored(t, config.HostEvents{"compute.host.down": config.Move})
+		w.tell(t, doctors("h1", "down", "1", 0))
+		w.set(func() { w.live["h1"] = state })
+		got := w.tell(t, doctors("h1", "up", "", 0))
+		if got.Done != apiv1.EventUndrained || strings.Contains(got.Why, "still down") != (state == silent) {
+			t.Errorf("%s: got %+v after a monitor's report", state, got)
+		}
+
+		for _, verb := range []string{"drain", "undrain"} {
+			check.Must(t, post(t, w.client("h3"), "/v1/nodes/h1/"+verb, nil, nil))
+			e := w.agreed.Events[len(w.agreed.Events)-1]
+			if strings.HasSuffix(e.Cause, "; h1 is still down") != (state == silent && verb == "undrain") {
+				t.Errorf("%s: got %+v after hamgr %s", state, e, verb)
+			}
+		}
 	}
 }

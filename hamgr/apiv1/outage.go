@@ -17,6 +17,7 @@ const (
 	downWaiting     = "waiting"
 	downWithHost    = "on an unreachable host"
 	downWithReplica = "cut off from its replica"
+	downBlocked     = "output blocked"
 	downAfterStart  = "failed to start"
 	downRecovering  = "recovering"
 )
@@ -30,7 +31,8 @@ type Outage struct {
 	Why     string    // for people; it may be empty
 	Since   time.Time // zero if it is unknown
 
-	way string
+	way  string
+	next string // what to do, unless a problem of the guest says that
 }
 
 // State returns the words that replace the guest's phase, such as "down (waiting)" or "may be down (lost)".
@@ -40,6 +42,9 @@ func (o Outage) State() string {
 	}
 	return "may be down (" + o.way + ")"
 }
+
+// Blocked reports whether the guest runs, but its packets may not leave its host.
+func (o Outage) Blocked() bool { return o.way == downBlocked }
 
 // String returns a sentence such as "web1 is down (waiting)".
 func (o Outage) String() string {
@@ -55,13 +60,16 @@ type Outages map[string]Outage
 // Outages returns the outages of all guests, or of one guest if domain is not empty.
 func (s Status) Outages(domain string) Outages {
 	current := s.Leader != "" && s.Stale == nil // Otherwise this node may be the one that is cut off.
-	nodes, failedStarts := map[string]NodeStatus{}, map[string]string{}
+	nodes, failedStarts, routine := map[string]NodeStatus{}, map[string]string{}, map[string]bool{}
 	for _, n := range s.Nodes {
 		nodes[n.Name] = n
 	}
 	for _, p := range s.Problems {
 		if p.Kind == problem.StartFailed {
 			failedStarts[p.Guest] = p.Cause
+		}
+		if p.Routine {
+			routine[p.Guest] = true
 		}
 	}
 
@@ -84,21 +92,53 @@ func (s Status) Outages(domain string) Outages {
 			o = s.outageBehind(p, primary, downWithHost)
 		case p.Phase == core.Protected && s.Leader == "" && backup.State == "silent": // No leader can let it run solo.
 			o = s.outageBehind(p, backup, downWithReplica)
+		case p.Phase == core.Recovering && routine[p.Domain]: // It was off, and its start is no outage.
 		case p.Phase == core.Recovering: // A host whose daemon has stopped may have started the guest before that.
 			o.way, o.Certain = downRecovering, current && primary.State != "process-down"
 		case failedStarts[p.Domain] != "":
 			o.way, o.Why = downAfterStart, failedStarts[p.Domain]
 		default:
-			continue
+			o = s.blockedOutput(p.Protection, primary, backup)
 		}
-		outages[p.Domain] = o
+		if o.way != "" {
+			outages[p.Domain] = o
+		}
 	}
 	return outages
 }
 
 // outageBehind returns the possible outage of a guest that needs a host which this node cannot reach.
 func (s Status) outageBehind(p ProtectionStatus, host NodeStatus, way string) Outage {
-	return Outage{Guest: p.Domain, Why: s.Node + " cannot reach " + host.Name, Since: host.missingSince(), way: way}
+	return Outage{
+		Guest: p.Domain, Why: s.Node + " cannot reach " + host.Name, Since: host.missingSince(), way: way,
+		next: "check that host and its network",
+	}
+}
+
+// blockedOutput returns the possible outage of a running guest whose packets wait for a daemon that has stopped, or for
+// a lease that no leader renews. It returns the zero value for any other guest.
+func (s Status) blockedOutput(p core.Protection, primary, backup NodeStatus) Outage {
+	if p.Phase == core.Off || p.Function {
+		return Outage{}
+	}
+	o := Outage{Guest: p.Domain, way: downBlocked}
+	waitsFor := func(host NodeStatus) Outage {
+		o.Why, o.Since = "its output waits for hamgr on "+host.Name+", which is not running", host.missingSince()
+		o.next = "run systemctl start hamgr on " + host.Name
+		return o
+	}
+	switch commits, lease := p.OutputNeedsCommits(), p.OutputNeedsLease(); {
+	case primary.State == "process-down" && (commits || lease):
+		return waitsFor(primary)
+	case s.Leader != "": // It renews the lease, and lets the guest run without its backup host.
+	case backup.State == "process-down" && commits:
+		return waitsFor(backup)
+	case lease:
+		o.Why = "its output needs a lease, which " + p.Primary + " cannot renew without a leader"
+		o.next = "restore the quorum, or see hamgr release --help"
+		return o
+	}
+	return Outage{}
 }
 
 // missingSince returns the time of the last heartbeat from a node that has stopped sending them, or the zero time.
@@ -134,7 +174,8 @@ func countOutages(list []Outage, verb string) string {
 		count[o.way]++
 	}
 	var parts []string
-	for _, way := range []string{downLost, downWaiting, downWithHost, downWithReplica, downAfterStart, downRecovering} {
+	ways := []string{downLost, downWaiting, downWithHost, downWithReplica, downBlocked, downAfterStart, downRecovering}
+	for _, way := range ways {
 		if count[way] > 0 {
 			parts = append(parts, fmt.Sprint(count[way], " ", way))
 		}

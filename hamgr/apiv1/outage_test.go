@@ -128,3 +128,61 @@ func TestHealthOpensWithOutages(t *testing.T) {
 		t.Errorf("got %+v, want a check that fails, because the guest may be down", h)
 	}
 }
+
+// Without a leader, no output of these guests leaves their host.
+func TestGuestWithBlockedOutputMayBeDown(t *testing.T) {
+	const up, stopped = "alive", "process-down"
+	for name, c := range map[string]struct {
+		phase           core.Phase
+		mode            core.Mode
+		onLoss          core.LossPolicy
+		primary, backup string
+	}{
+		"control: the backup host is unreachable": {core.Protected, core.Buffer, "", up, "silent"},
+		"the backup host's daemon is down":        {core.Protected, core.Buffer, "", up, stopped},
+		"its own host's daemon is down":           {core.Protected, core.ModeRestart, "", stopped, up},
+		"checkpoint mode needs a lease":           {core.Protected, core.Checkpoint, "", up, up},
+		"so does a restart after a loss":          {core.Solo, core.Buffer, core.OnLossRestart, up, up},
+	} {
+		s := evaluated(outageCase{phase: c.phase, primary: c.primary, backup: c.backup, change: func(s *Status) {
+			s.Leader, s.Protections[0].Mode, s.Protections[0].OnLoss = "", c.mode, c.onLoss
+		}}.status())
+		if s.Assess(); !s.Protections[0].Verdict.Down() {
+			t.Errorf("%s: got %q, want that it may be down", name, s.Protections[0].Verdict.Text)
+		}
+	}
+}
+
+func TestBlockedOutput(t *testing.T) {
+	const up, stopped = "alive", "process-down"
+	for name, c := range map[string]struct {
+		phase                   core.Phase
+		order                   core.Order
+		primary, backup, leader string
+		want                    string // the end of the reason
+	}{
+		"both daemons run":          {core.Protected, core.Order{Mode: core.Buffer, OnLoss: core.OnLossRestart}, up, up, "", ""},
+		"it needs no daemon":        {core.Solo, core.Order{Mode: core.Buffer}, stopped, up, "", ""},
+		"nothing is buffered yet":   {core.Syncing, core.Order{Mode: core.Buffer}, up, stopped, "", ""},
+		"it is off":                 {core.Off, core.Order{OnLoss: core.OnLossRestart}, stopped, up, "", ""},
+		"a network function":        {core.Protected, core.Order{Mode: core.Buffer, Function: true}, stopped, up, "", ""},
+		"a leader lets it run solo": {core.Protected, core.Order{Mode: core.Buffer}, up, stopped, "h1", ""},
+		"a leader renews its lease": {core.Protected, core.Order{Mode: core.Checkpoint}, up, up, "h1", ""},
+		"nobody commits":            {core.Protected, core.Order{Mode: core.Buffer}, stopped, up, "h1", "h2, which is not running"},
+		"nobody extends its lease":  {core.Solo, core.Order{OnLoss: core.OnLossRestart}, stopped, up, "h1", "h2, which is not running"},
+		"nobody acknowledges":       {core.Protected, core.Order{Mode: core.Buffer}, up, stopped, "", "h3, which is not running"},
+		"it only needs a lease":     {core.Protected, core.Order{Mode: core.Checkpoint}, up, stopped, "", "without a leader"},
+	} {
+		c.order.Domain = "g"
+		all := outageCase{phase: c.phase, primary: c.primary, backup: c.backup, change: func(s *Status) {
+			s.Leader, s.Protections[0].Order = c.leader, c.order
+		}}.status().Outages("")
+		o, listed := all["g"]
+		if listed != (c.want != "") || o.Blocked() != listed || o.Certain || !strings.HasSuffix(o.Why, c.want) {
+			t.Errorf("%s: got %+v, want the reason %q", name, all, c.want)
+		}
+		if all["h"] = o; listed && all.String() != "2 guests may be down (2 output blocked)" {
+			t.Errorf("%s: got the summary %q", name, all)
+		}
+	}
+}

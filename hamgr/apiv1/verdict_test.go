@@ -69,6 +69,11 @@ func guestMoves(s *Status)        { s.Protections[0].Moving = true }
 func guestFaulty(s *Status)       { s.Protections[0].ProbeFailed = "no answer" }
 func completeReplica(s *Status)   { s.Protections[0].Spare = core.Spare{Node: "h2", Complete: true} }
 func stoppedGuestMoves(s *Status) { s.Protections[0].Transfer = core.Transfer{Host: "h2", Move: true} }
+func justShutDown(s *Status) {
+	s.Protections[0].Spare = core.Spare{Node: "h2", Of: s.Protections[0].Since}
+}
+func justStarted(s *Status)         { s.Protections[0].WasOff, s.Protections[0].Starting = true, true }
+func inMode(m core.Mode) statusEdit { return guestWith(func(p *ProtectionStatus) { p.Mode = m }) }
 func guestAtRisk(s *Status) {
 	s.Limits = []core.Limit{{Nodes: []string{"h1"}, Guests: []string{"g"}, Why: "no quorum", Do: "add a host"}}
 }
@@ -95,7 +100,19 @@ func TestGuestVerdicts(t *testing.T) {
 		{"syncing|syncing, guest throttled by 9%|", []statusEdit{inPhase(core.Syncing), withStats(Stats{SyncPercent: 40, SyncThrottle: 9})}},
 		{"syncing|syncing (slowed: link)|", []statusEdit{inPhase(core.Syncing), slow}},
 		{"solo|solo|warn|the reason|if this persists", []statusEdit{inPhase(core.Solo), leaderless}},
-		{"off|off|quiet|the reason|", []statusEdit{inPhase(core.Off), hostIn(1, "silent")}},
+		{"off|off|quiet|the reason|", []statusEdit{inPhase(core.Off), completeReplica}},
+		{"off|off (degraded)|warn|its host h1 is unreachable|bring h1 back, or power it off and run hamgr start g",
+			[]statusEdit{inPhase(core.Off), completeReplica, hostIn(1, "silent")}},
+		{"off|off (degraded)|warn|no other host has its disks|", []statusEdit{inPhase(core.Off)}},
+		{"off|off (sending last writes)|busy|its last writes are being sent to h2|", []statusEdit{inPhase(core.Off), justShutDown}},
+		{"off|starting|busy|the reason|", []statusEdit{inPhase(core.Recovering), justStarted}},
+		{"solo|started (no replica yet)|busy|the reason|", []statusEdit{inPhase(core.Solo), justStarted}},
+		{"solo|solo|warn|", []statusEdit{inPhase(core.Solo), justStarted, leaderless}},
+		{"may-be-down|may be down (recovering)|", []statusEdit{inPhase(core.Recovering), justStarted, hostIn(1, "process-down")}},
+		{"may-be-down|may be down (output blocked)|bad|its output waits for hamgr on h2, which is not running|run systemctl start hamgr on h2",
+			[]statusEdit{inMode(core.Buffer), hostIn(2, "process-down"), leaderless}},
+		{"may-be-down|may be down (output blocked)|bad|its output needs a lease, which h1 cannot renew without a leader|restore the quorum",
+			[]statusEdit{inMode(core.Checkpoint), leaderless}},
 		{"off|off (moving)|busy|it is moving to h2|", []statusEdit{inPhase(core.Off), completeReplica, stoppedGuestMoves}},
 		{"off|off (degraded)|warn|", []statusEdit{inPhase(core.Off), guestFaulty}},
 		{"may-be-down|may be down (on an unreachable host)|bad|h3 cannot reach h1|check that host", []statusEdit{hostIn(1, "silent")}},
@@ -129,6 +146,15 @@ func TestVerdictKeepsWhatItsConditionHides(t *testing.T) {
 	v = assessedAfter(inPhase(core.Solo), leaderless).Protections[0].Verdict
 	if v.AtRisk || v.Degraded || v.Pending != "" || v.Since.IsZero() {
 		t.Errorf("got %+v, want no remarks, and the start of its phase", v)
+	}
+}
+
+// A guest that has been protected for an hour may have been degraded for a second.
+func TestMarkDoesNotInheritTheAgeOfItsPhase(t *testing.T) {
+	for _, edit := range []statusEdit{guestFaulty, guestAtRisk, guestMoves} {
+		if v := assessedAfter(edit).Protections[0].Verdict; !v.Since.IsZero() {
+			t.Errorf("got %q since %v, want an unknown start", v.Text, v.Since)
+		}
 	}
 }
 
@@ -221,6 +247,8 @@ func TestSummary(t *testing.T) {
 		{"busy busy quiet", []statusEdit{hint, inPhase(core.Syncing)}},
 		{"bad bad warn quiet", []statusEdit{hint, guestFaulty, hostIn(3, "silent")}},
 		{"bad bad", []statusEdit{waits}},
+		{"busy busy", []statusEdit{inPhase(core.Solo), justStarted}},
+		{"good quiet", []statusEdit{inPhase(core.Off), justShutDown}},
 		{"bad", []statusEdit{hostDrained(1), hostIn(1, "silent")}},
 	} {
 		sum := assessedAfter(c.edits...).Summary

@@ -32,7 +32,7 @@ func toneOfProblem(p Problem) Tone {
 	switch {
 	case p.Advisory:
 		return ToneQuiet
-	case slices.Contains([]problem.Kind{problem.Starting, problem.HostStopping, problem.Syncing, problem.Recovering}, p.Kind):
+	case p.Routine, slices.Contains([]problem.Kind{problem.Starting, problem.HostStopping, problem.Syncing, problem.Recovering}, p.Kind):
 		return ToneBusy
 	case p.Severity == problem.Lost.Severity(), p.Kind == problem.Waiting, p.Kind == problem.StartFailed:
 		return ToneBad

@@ -68,7 +68,7 @@ func OfCluster(s core.State, f Facts) []Problem {
 			facts.ClockLoss, facts.TimerLoss = 0, 0
 		}
 		p = p.ForAdvice(f.Down[p.Primary] != "")
-		list = append(list, withSingleCopy(OfGuest(p, facts, f.Now), s, p, f)...)
+		list = append(list, withSingleCopy(withRoutineStart(OfGuest(p, facts, f.Now), p, f), s, p, f)...)
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
 		list = append(list, ofNode(s, name, f)...)
@@ -137,6 +137,24 @@ func OfGuest(p core.Protection, f GuestFacts, now time.Time) (list []Problem) {
 			p.Shared
 		stale := StaleShare.with(details{guest: p.Domain, headline: p.Domain, cause: cause})
 		list = append(list, stale.advising(scheduleAdvice(p)))
+	}
+	return list
+}
+
+// withRoutineStart rewords the problem of a guest's phase during an ordinary start. The guest still lacks its replica.
+func withRoutineStart(list []Problem, p core.Protection, f Facts) []Problem {
+	if !p.StartsNormally(f.Now) || f.NoLeader != "" || f.Down[p.Primary] != "" {
+		return list
+	}
+	headline := p.Domain + " is starting"
+	if p.Phase == core.Solo {
+		headline = p.Domain + " has started, and has no replica yet"
+	}
+	for i, found := range list {
+		if found.Kind == ofPhase[p.Phase] {
+			list[i] = found.Kind.with(details{guest: p.Domain, host: p.Primary, headline: headline, cause: found.Cause})
+			list[i].Routine = true
+		}
 	}
 	return list
 }

@@ -66,3 +66,16 @@ func TestAdviceForAHostThatIsDown(t *testing.T) {
 		}
 	}
 }
+
+func TestOrdinaryStartIsRoutine(t *testing.T) {
+	for phase, want := range map[core.Phase]string{
+		core.Recovering: "web1 is starting", core.Solo: "web1 has started, and has no replica yet",
+	} {
+		var p core.Protection
+		p.Domain, p.Phase, p.Since, p.WasOff, p.Starting, p.ProbeFailed = "web1", phase, time.Unix(1, 0), true, true, "no answer"
+		list := OfCluster(core.State{Protections: map[string]core.Protection{"web1": p}}, Facts{Now: p.Since})
+		if len(list) != 2 || list[0].Message != want || !list[0].Routine || !list[0].Missing || list[1].Routine {
+			t.Errorf("got %+v, want the routine step %q beside the failed probe", list, want)
+		}
+	}
+}

@@ -33,6 +33,8 @@ type Problem struct {
 	Degrades bool `json:"degrades,omitempty"`
 	// Advisory is set for a problem that does not fail the health check.
 	Advisory bool `json:"advisory,omitempty"`
+	// Routine is set for a step of an ordinary start or shutdown, which ends without an operator.
+	Routine bool `json:"routine,omitempty"`
 }
 
 // String returns the message and the advice on one line.

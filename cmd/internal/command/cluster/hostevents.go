@@ -23,6 +23,9 @@ func describeEventResult(r apiv1.HostEventResult) string {
 		apiv1.EventDead:      " is drained, and its guests fail over",
 		apiv1.EventUndrained: " is back in service",
 	}[r.Done]
+	if r.Why != "" && r.Done == apiv1.EventUndrained {
+		return r.Hostname + " is no longer drained, but " + r.Why
+	}
 	if r.Why != "" {
 		text += "; " + r.Why
 	}

@@ -21,3 +21,10 @@ func TestNodeReport(t *testing.T) {
 	n.Want(t, 0, "h2 is back in service\n", "", "node", "report", "h2", "--recovered")
 	n.Want(t, 2, "", "give --failing or --recovered", "node", "report", "h2")
 }
+
+func TestRecoveredHostThatIsStillDown(t *testing.T) {
+	got := describeEventResult(apiv1.HostEventResult{Hostname: "h2", Done: apiv1.EventUndrained, Why: "it is still down"})
+	if want := "h2 is no longer drained, but it is still down"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

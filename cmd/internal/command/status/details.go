@@ -85,7 +85,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 	}
 	switch stats := p.Stats; {
 	case p.Phase == core.Off:
-		rows = append(rows, []string{"if " + p.Primary + " fails", s.OffAdvice(p.Protection)})
+		rows = append(rows, []string{ifHostFails(s, p.Primary), s.OffAdvice(p.Protection)})
 	case stats == nil:
 		rows = append(rows,
 			[]string{"statistics", "not available: " + p.Primary + " is not responding or has just started"})

@@ -197,3 +197,20 @@ func closedPipe() io.Writer {
 	_ = r.Close()
 	return w
 }
+
+func TestOverviewSaysWhyOutputIsBlocked(t *testing.T) {
+	s, add := outage()
+	add("a", "h1", core.Protected).Mode = core.Checkpoint
+	add("b", "h1", core.Off)
+	add("c", "h2", core.Off)
+	s.Leader = ""
+	got := strings.Join(overviewOf(s), "\n")
+	for _, want := range []string{
+		"warning: a may be down (output blocked)", "a: its output needs a lease", "hamgr release",
+		"b is off and will be protected when it starts; if h1 fails,", "c is off and will be protected when it starts; if h2 stays down,",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got\n%s\nwant %q", got, want)
+		}
+	}
+}

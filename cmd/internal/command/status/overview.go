@@ -29,6 +29,9 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	downFirst := func(a, b apiv1.ProtectionStatus) int { return down.Compare(a.Domain, b.Domain) }
 	for _, p := range slices.SortedStableFunc(slices.Values(s.Protections), downFirst) {
 		rows = append(rows, guestRow(p, wide))
+		if o := down[p.Domain]; o.Blocked() { // No problem says why.
+			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: p.Domain + ": " + o.Why, Advice: p.Verdict.Next})
+		}
 		for _, note := range guestNotes(s.Status, p) {
 			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: note})
 		}
@@ -128,10 +131,18 @@ func guestNotes(s apiv1.Status, p apiv1.ProtectionStatus) (notes []string) {
 		notes = append(notes, p.Domain+" "+note)
 	}
 	if p.Phase == core.Off && p.Waiting == "" {
-		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; if %s fails, %s",
-			p.Domain, p.Primary, s.OffAdvice(p.Protection)))
+		notes = append(notes, fmt.Sprintf("%s is off and will be protected when it starts; %s, %s",
+			p.Domain, ifHostFails(s, p.Primary), s.OffAdvice(p.Protection)))
 	}
 	return notes
+}
+
+// ifHostFails returns the condition under which the advice for a guest that is off applies.
+func ifHostFails(s apiv1.Status, host string) string {
+	if slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host && n.State == "silent" }) {
+		return "if " + host + " stays down"
+	}
+	return "if " + host + " fails"
 }
 
 // failbackNote says when a guest returns to its preferred host after a shutdown, or why it does not.
