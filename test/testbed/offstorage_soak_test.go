@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/lab"
 )
@@ -85,4 +86,38 @@ func TestStoppedGuestOnTwoHosts(t *testing.T) {
 	onHost(t, b, "h1", "virsh -q start g1")
 	r.check(t)
 	protectedNow(t, b)
+}
+
+// TestEditsOfAStoppedGuestReachItsReplica edits a guest that runs only its firmware, and then loses its image and its host.
+func TestEditsOfAStoppedGuestReachItsReplica(t *testing.T) {
+	const disk, variables = "/var/lib/libvirt/images/u1.img", "/var/lib/libvirt/qemu/nvram/u1_VARS.fd"
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true, Config: slowHosts}, 3)
+	onHost(t, b, "h1", "truncate -s 16M "+disk+" && virt-install --osinfo debian13 --name u1 --memory 256 --vcpus 1 --import "+
+		"--boot uefi --disk "+disk+",format=raw --network bridge=br0 --tpm emulator --noautoconsole")
+	tell(t, b, "h1", "protect", "u1", "--mode", "restart")
+	backup := protectedNow(t, b).Backup
+	onHost(t, b, "h1", "virsh -q destroy u1")
+	awaitSecondCopy(t, b, "h1", backup)
+
+	var generation uint64
+	awaitGuest(t, b, "its generation", func(p apiv1.ProtectionStatus) bool { generation = p.Generation; return true })
+	for _, edit := range []string{
+		"virsh -q desc u1 --config edited",
+		"printf edited | dd of=" + variables + " bs=1 seek=$(($(stat -c %s " + variables + ") - 6)) conv=notrunc",
+		"touch /var/lib/libvirt/swtpm/*/tpm2/tpm2-00.permall",
+	} {
+		onHost(t, b, "h1", edit)
+		generation++
+		awaitGuest(t, b, "one copy after "+edit, func(p apiv1.ProtectionStatus) bool {
+			return p.Generation == generation && p.Spare.Complete
+		})
+	}
+
+	onHost(t, b, "h1", "rm "+disk)
+	awaitOn(t, b, backup, "hamgr status --check 2>&1 | grep -q 'u1.img is missing'")
+	powerOff(t, b, "h1")
+	awaitOn(t, b, backup, "hamgr status --check 2>&1 | grep -q 'its host h1 is unreachable'")
+	awaitOn(t, b, backup, "hamgr start u1")
+	wantText(t, "the description", saidOn(t, b, backup, "virsh desc u1"), "edited")
+	wantText(t, "the UEFI variables", saidOn(t, b, backup, "tail -c 6 "+variables), "edited")
 }
