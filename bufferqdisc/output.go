@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // output wakes this process when one of a buffer's ports holds something: an epoll of the ports' own descriptors, which the Go
@@ -35,22 +37,20 @@ func newOutput(ports []port) (*output, error) {
 // await returns when there is some, at a time, or with ctx.
 func (o *output) await(ctx context.Context, until time.Time) (there bool, err error) {
 	raw, err := o.epoll.SyscallConn()
-	if err == nil {
-		err = o.epoll.SetReadDeadline(until)
-	}
 	if err != nil {
 		return false, err
 	}
 	defer context.AfterFunc(ctx, func() { o.epoll.SetReadDeadline(time.Unix(1, 0)) })()
 	var failed error
-	err = raw.Read(func(fd uintptr) bool {
+	look := func(fd uintptr) bool {
 		var events [1]unix.EpollEvent
 		n, err := unix.EpollWait(int(fd), events[:], 0)
 		if there = n > 0; err != unix.EINTR {
 			failed = err
 		}
-		return there || failed != nil
-	})
+		return there || failed != nil || ctx.Err() != nil // ReadUntil may have replaced the deadline that ctx has set.
+	}
+	err = sockets.ReadUntil(o.epoll, until, func() (bool, error) { return true, raw.Read(look) })
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return false, nil
 	}

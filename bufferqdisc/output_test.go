@@ -48,6 +48,9 @@ func TestAwaitOutput(t *testing.T) {
 		there("a NIC has sent something", true)
 		check.Receive(t, sent, "the frame is sent")
 		there("and it still waits", true)
+		if got, err := b.AwaitOutput(t.Context(), time.Now()); err != nil || !got {
+			t.Errorf("got %t and %v after the deadline, want the output that waits", got, err)
+		}
 		release()
 		there("something was sent since the end of the epoch", true)
 		commit(t, b)

@@ -8,12 +8,14 @@ import (
 
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // answersPing reports whether a machine responds at the address. It may have been configured manually, or have a
 // lease from another server.
 func (s *Server) answersPing(a netip.Addr) bool {
-	c, err := icmp.ListenPacket("ip4:icmp", s.config.Address.Value.Addr().String())
+	c, err := net.ListenPacket("ip4:icmp", s.config.Address.Value.Addr().String())
 	if err != nil {
 		return false // the client can still detect a conflict, and decline the address
 	}
@@ -28,17 +30,13 @@ func (s *Server) answersPing(a netip.Addr) bool {
 		return false
 	}
 
-	_ = c.SetDeadline(time.Now().Add(s.config.Probe))
+	_ = c.SetWriteDeadline(time.Now().Add(s.config.Probe))
 	if _, err := c.WriteTo(b, &net.IPAddr{IP: a.AsSlice()}); err != nil {
 		return false
 	}
-	for b := make([]byte, 1500); ; {
-		n, from, err := c.ReadFrom(b)
-		if err != nil {
-			return false
-		}
-		if n > 0 && b[0] == byte(ipv4.ICMPTypeEchoReply) && from.String() == a.String() {
-			return true
-		}
-	}
+	reply := make([]byte, 1500)
+	return sockets.ReadUntil(c, time.Now().Add(s.config.Probe), func() (bool, error) {
+		n, from, err := c.ReadFrom(reply)
+		return n > 0 && reply[0] == byte(ipv4.ICMPTypeEchoReply) && from.String() == a.String(), err
+	}) == nil
 }

@@ -5,11 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"os"
 	"slices"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // confirm distinguishes a size limit from packet loss. It takes the largest size that has been answered, and returns it
@@ -73,17 +76,17 @@ func (p *prober) note(err error) { p.reported = p.reported || errors.Is(err, uni
 // receive waits for a reply that confirms at least the wanted size, and returns the largest size that was confirmed.
 func (p *prober) receive(want int, timeout time.Duration) (most int) {
 	b := make([]byte, messageLength+1)
-	for end := time.Now().Add(timeout); most < want && time.Now().Before(end); {
-		_ = p.conn.SetReadDeadline(end)
+	_ = sockets.ReadUntil(p.conn, time.Now().Add(timeout), func() (bool, error) { // An error means that no reply has come.
 		n, err := p.conn.Read(b)
 		p.note(err)
 		switch {
-		case errors.Is(err, net.ErrClosed):
-			return most
+		case errors.Is(err, net.ErrClosed), errors.Is(err, os.ErrDeadlineExceeded):
+			return false, err
 		case err == nil:
 			most = max(most, p.answered(b[:n]))
 		}
-	}
+		return most >= want, nil
+	})
 	return most
 }
 

@@ -1,4 +1,5 @@
-// Package sockets gives access to the file descriptors of connections, and creates private Unix sockets.
+// Package sockets gives access to the file descriptors of connections, reads until a deadline, and creates private Unix
+// sockets.
 package sockets
 
 import (

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 const maxDeviceState = 512 << 20 // twice what one virtio graphics card has of pictures at most; the same as in storage/wire
@@ -29,10 +31,10 @@ func (s *Session) skipDevices(ctx context.Context) error {
 			s.in.tooLarge()
 			return s.in.err
 		}
-		if err := s.conn.SetReadDeadline(time.Now().Add(quiet)); err != nil {
-			return err
-		}
-		_, err := s.in.in.Peek(1)
+		err := sockets.ReadUntil(s.conn, time.Now().Add(quiet), func() (bool, error) {
+			_, err := s.in.in.Peek(1)
+			return true, err
+		})
 		if n := s.in.in.Buffered(); n > 0 {
 			b, _ := s.in.in.Peek(n)
 			last = b[n-1]

@@ -2,6 +2,7 @@ package colo
 
 import (
 	"errors"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -188,5 +189,37 @@ func TestRecoverFromLastPass(t *testing.T) {
 		if err := Recover(within(t), c); err != nil || q.run != tc.want || q.caps["x-colo"] {
 			t.Errorf("%+v: %q, %v", tc, q.run, err)
 		}
+	}
+}
+
+// lateConn belongs to a process that gets no CPU time until its next deadlines have passed.
+type lateConn struct {
+	*net.UnixConn
+	late int // the number of those deadlines
+}
+
+func (c *lateConn) SetReadDeadline(at time.Time) error {
+	if c.late--; c.late >= 0 {
+		at = time.Unix(1, 0)
+	}
+	return c.UnixConn.SetReadDeadline(at)
+}
+
+func TestDeviceStateIsSkippedOnABusyHost(t *testing.T) {
+	q, client := newFake(t, nil)
+	conn, theirs, err := socketPair()
+	check.Must(t, err)
+	defer conn.Close()
+	defer theirs.Close()
+	state := []byte{1, 2, secEOF, secEOF}
+	q.migration = inCOLO
+	q.asked = func(string) { // The state arrives just before QEMU reports its session.
+		q.asked = nil
+		_, err := theirs.Write(state)
+		check.Must(t, err)
+	}
+	s := &Session{client: client, conn: &lateConn{UnixConn: conn, late: 2}, in: newReader(conn, nil)}
+	if err := s.skipDevices(t.Context()); err != nil || s.in.off != uint64(len(state)) {
+		t.Errorf("got %v after %d bytes, want all %d skipped", err, s.in.off, len(state))
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/internal/sockets"
 	"github.com/hamgr/hamgr/internal/sysfile"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -137,9 +138,9 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 		return nil, err
 	}
 
-	testCtx, cancel := context.WithTimeout(ctx, 2*delay+testTimeout)
+	testCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(testCtx, func() { _ = receiver.SetReadDeadline(time.Now()) })()
+	defer context.AfterFunc(testCtx, func() { receiver.Close() })()
 	go func() {
 		for testCtx.Err() == nil {
 			for _, p := range testPackets {
@@ -151,23 +152,21 @@ func testBridge(ctx context.Context, bridge string) (dropped []testPacket, err e
 	}()
 
 	dropped = slices.Clone(testPackets)
-	frame := make([]byte, 1<<16)
-	for rounds := 0; len(dropped) > 0 && rounds < requiredRounds; {
+	frame, rounds := make([]byte, 1<<16), 0
+	err = sockets.ReadUntil(receiver, time.Now().Add(2*delay+testTimeout), func() (bool, error) {
 		n, err := receiver.Read(frame)
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			break
-		}
-		if err != nil {
-			return nil, err
-		}
 		if n < ethernetHeaderLen || !bytes.HasPrefix(frame, addresses) {
-			continue
+			return false, err
 		}
 		etherType := binary.BigEndian.Uint16(frame[etherTypeOffset:])
 		dropped = slices.DeleteFunc(dropped, func(p testPacket) bool { return p.etherType == etherType })
 		if etherType == markerEtherType { // Frames stay in order, so the rest of this round has arrived or was dropped.
 			rounds++
 		}
+		return len(dropped) == 0 || rounds == requiredRounds, nil
+	})
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil {
+		return nil, err
 	}
 	return dropped, context.Cause(ctx)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hamgr/hamgr/internal/ethernet"
 	"github.com/hamgr/hamgr/internal/rtnl"
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 const (
@@ -71,22 +72,24 @@ func probe(
 	frame = append(frame, make([]byte, minFrameSize-len(frame))...)
 
 	buf := make([]byte, 1<<11)
-	for range probeCount {
-		_, err := c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]})
-		if err := errors.Join(err, c.SetReadDeadline(time.Now().Add(probeTimeout/probeCount))); err != nil {
+	owner := ""
+	readClaim := func() (done bool, err error) {
+		n, _, err := c.ReadFrom(buf)
+		if err != nil {
+			return false, err
+		}
+		if sender, claimed := arpSender(buf[:n]); claimed == addr && !own(sender) {
+			owner = sender.String()
+		}
+		return owner != "", context.Cause(ctx)
+	}
+	for i := 0; i < probeCount && ctx.Err() == nil; i++ {
+		if _, err := c.WriteTo(frame, &packet.Addr{HardwareAddr: frame[:6]}); err != nil {
 			return "", err
 		}
-		for ctx.Err() == nil {
-			n, _, err := c.ReadFrom(buf)
-			if errors.Is(err, os.ErrDeadlineExceeded) { // only a timeout means that nobody has answered
-				break
-			}
-			if err != nil {
-				return "", err
-			}
-			if sender, claimed := arpSender(buf[:n]); claimed == addr && !own(sender) {
-				return sender.String(), nil
-			}
+		err := sockets.ReadUntil(c, time.Now().Add(probeTimeout/probeCount), readClaim)
+		if !errors.Is(err, os.ErrDeadlineExceeded) { // only a timeout means that nobody has answered
+			return owner, err
 		}
 	}
 

@@ -84,8 +84,7 @@ func (s *Session) silent() bool {
 	if !s.guest.Output.Held() {
 		return true
 	}
-	const glance = 2 * time.Millisecond // After its deadline, AwaitOutput would not look at all.
-	sent, err := s.guest.Output.AwaitOutput(s.link.ctx, time.Now().Add(glance))
+	sent, err := s.guest.Output.AwaitOutput(s.link.ctx, time.Now())
 	return !sent && err == nil
 }
 
