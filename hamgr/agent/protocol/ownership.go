@@ -69,6 +69,9 @@ func (o *Ownership) CheckpointDeadline(e Evidence, patience time.Duration, expir
 // RestartDeadline is CheckpointDeadline for a guest that would be booted, which takes longer than a lease lasts. ask
 // makes the backup host acknowledge the epoch again, which is the quickest proof unless that host is distant. The
 // result may have passed already, and the caller then tries again.
+//
+// A late deadline is a lease after the newest proof. That assumes that heartbeat.timeout, on which the lease's length
+// depends, is shorter than a boot. Otherwise, a daemon that stalls could release committed output of a replaced guest.
 func (o *Ownership) RestartDeadline(e Evidence, patience time.Duration, expired bool, ask func() error) (time.Time, error) {
 	limit := lease.Length(patience)
 	if now := e.Now(); expired || !o.IsRecent(now) && (!o.distant || o.Age(now)+2*CloseDelay > limit) {
