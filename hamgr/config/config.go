@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/switches"
+	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/yamlfile"
 )
 
@@ -89,6 +90,10 @@ type Config struct {
 	// Bandwidth limit for the initial syncs of memory and disks, in MiB/s. All syncs from this host share it. The
 	// default suits 10 Gbit/s; use 80 for 1 Gbit/s.
 	SyncMiB uint64 `yaml:"sync_mib_per_s"`
+	// TCP congestion control for the memory and disks that this host sends: auto, host or bbr. With auto, BBR replaces
+	// CUBIC if the shortest round trip to the other host is at least 4 ms. With host, the host's own is always kept. With
+	// bbr, nearer hosts get BBR too, which is faster on a lossy link, but can starve other traffic.
+	CongestionControl string `yaml:"congestion_control"`
 	// Settings for failure detection. You can change min_timeout and reboot_delay on one node at a time. The others
 	// must be the same on all nodes at all times, so stop hamgr everywhere to change them.
 	Heartbeat Heartbeat `yaml:"heartbeat"`
@@ -189,6 +194,7 @@ func Default() Config {
 		DeltaCacheMiB:    256,
 
 		SecondPathFallback: true,
+		CongestionControl:  transport.ControlAuto,
 	}
 }
 

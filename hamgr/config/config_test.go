@@ -289,3 +289,13 @@ func TestReturnAfter(t *testing.T) {
 		}
 	}
 }
+
+func TestCongestionControlHasThreeValues(t *testing.T) {
+	for value, valid := range map[string]bool{"auto": true, "host": true, "bbr": true, "cubic": false, "": false} {
+		c := Default()
+		c.CongestionControl = value
+		if err := c.Validate(); strings.Contains(err.Error(), "congestion_control: unknown value") == valid {
+			t.Errorf("%q: got %v, want it to be valid: %t", value, err, valid)
+		}
+	}
+}

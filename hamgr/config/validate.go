@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/detector/lease"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/safetext"
 )
 
@@ -26,7 +27,7 @@ var keyOf = regexp.MustCompile(`^[a-z_.]+`)
 // Validate says all that is wrong, each with what to do, joined; nil if nothing is.
 func (c Config) Validate() error {
 	errs := slices.Concat(checkNode(c), checkManagers(c), checkPaths(c), checkNumbers(c), checkSwitches(c),
-		checkAlarms(c), checkHostEvents(c), checkLogLevel(c), checkAccept(c))
+		checkAlarms(c), checkHostEvents(c), checkLogLevel(c), checkAccept(c), checkCongestionControl(c))
 	if len(errs) == 0 {
 		return nil
 	}
@@ -114,6 +115,12 @@ func checkManagers(c Config) (m mistakes) {
 func checkAccept(c Config) (m mistakes) {
 	err := core.CheckRisks(c.Accept)
 	m.addIf(err != nil, "accept: %w", err)
+	return m
+}
+
+func checkCongestionControl(c Config) (m mistakes) {
+	known := slices.Contains([]string{transport.ControlAuto, transport.ControlHost, transport.ControlBBR}, c.CongestionControl)
+	m.addIf(!known, "congestion_control: unknown value %.40q; use auto, host or bbr", c.CongestionControl)
 	return m
 }
 

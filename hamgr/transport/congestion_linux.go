@@ -2,123 +2,97 @@ package transport
 
 import (
 	"net"
-	"sync/atomic"
+	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/sockets"
 )
 
+// Linux's default congestion control, CUBIC, mistakes each lost packet for congestion. That matters only over a distance:
+// it fills a twentieth of a gigabit link with 10 ms and 0.1% loss. BBR ignores losses and fills that link, but it crowds
+// other traffic out of a short queue. A sender cannot tell random losses from those of such a queue, so losses play no
+// part in the choice. It is made once for each connection, from a setting and the shortest round trip.
+
 const (
-	// lossInterval is how often the counters of a connection are read while it has data to deliver.
-	lossInterval = 25 * time.Millisecond
-	// A link is lossy after lossyIntervals intervals with a random loss, within lossySegments packets.
-	lossyIntervals, lossySegments = 3, 100_000
-	// smallWindow is the congestion window, in packets, below which BBR has nothing to lose.
-	smallWindow = 64
-	// BBR starves once the round trip exceeds three times its estimate by starvingDelay.
-	starvingDelay = 25 * time.Millisecond
-	// A connection leaves BBR at most once in this time, which BBR needs to correct its estimate on a lossy link.
-	returnInterval = 30 * time.Second
+	// distantRoundTrip is the shortest round trip of a distant peer, and takes 400 km of fibre. Below it, CUBIC still
+	// carries 100 Mbit/s at 0.1% loss.
+	distantRoundTrip = 4 * time.Millisecond
+	// BBR's window is twice what the link carries in its shortest round trip of the last ten seconds. It starves
+	// once the round trip exceeds starvingFactor times the shortest by starvingDelay, and can resume below half of that.
+	starvingFactor, starvingDelay = 3, 10 * time.Millisecond
 )
 
 // lossTolerantControl is a congestion control that ignores losses. Tests replace it.
 var lossTolerantControl = "bbr"
 
-// lossWatch switches a connection to BBR once its link loses packets at random.
-//
-// Linux's default, CUBIC, mistakes each loss for congestion, and fills only a twentieth of a gigabit link with 10 ms
-// and 0.1% loss. BBR fills that link, but is no better default. If other traffic fills a deep queue, BBR starves for
-// ten seconds, and in a shallow one it crowds that traffic out. So the connection also returns to its default when
-// BBR starves.
-//
-// The zero value is ready to use. A kernel without the module tcp_bbr keeps its default.
-type lossWatch struct {
-	busy atomic.Bool // the watch is running; whoever sets it owns the other fields
-
-	lost      uint32 // packets so far
-	intervals int    // with a random loss
-	first     uint32 // the packets that had been sent in the first of those
-
-	usual    string    // the connection's own congestion control; empty unless it was replaced
-	returned time.Time // when it was last restored
+// congestion is the state of a connection for which hamgr has chosen BBR. It is safe for concurrent use.
+type congestion struct {
+	mu       sync.Mutex
+	replaced string        // the host's congestion control; empty if the connection has that for good
+	least    time.Duration // the shortest round trip that justifies BBR
+	yielded  bool          // the connection has the host's congestion control until its round trip is short again
 }
 
-// follow watches a connection until it has delivered the data that is about to be written.
-func (w *lossWatch) follow(conn net.Conn) {
-	if w.busy.CompareAndSwap(false, true) {
-		time.AfterFunc(lossInterval, func() { w.sample(conn) })
-	}
+func (e *Endpoint) chooseControl(w *wide) {
+	w.congestion.choose(w.Conn, e.CongestionControl, sockets.ShortestRoundTrip(w.Conn))
 }
 
-func (w *lossWatch) sample(conn net.Conn) {
-	info := sockets.TCPInfo(conn)
-	w.choose(conn, info, bbrRoundTrip(conn))
-	if w.busy.Store(false); info.Notsent_bytes > 0 {
-		w.follow(conn)
-	}
-}
-
-// choose changes the congestion control if a sample calls for that. estimate is the result of bbrRoundTrip.
-func (w *lossWatch) choose(conn net.Conn, info unix.TCPInfo, estimate time.Duration) {
+// choose decides on the congestion control of a new connection. A kernel without the module tcp_bbr keeps its own, and
+// so does a route with "congctl lock".
+func (c *congestion) choose(conn net.Conn, setting string, shortest time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	own := sockets.CongestionControl(conn)
 	switch {
-	case w.usual == "" && w.isLossy(info):
-		w.usual, w.intervals = replaceControl(conn, lossTolerantControl), 0
-	case w.usual != "" && info.Notsent_bytes > 0 && time.Since(w.returned) > returnInterval && starves(info, estimate):
-		replaceControl(conn, w.usual)
-		w.usual, w.returned, w.lost = "", time.Now(), lostPackets(info)
+	case setting == ControlHost || own == lossTolerantControl:
+		return
+	case setting == ControlBBR:
+	case own == "cubic" && shortest >= distantRoundTrip: // Any other is the operator's choice.
+		c.least = distantRoundTrip
+	default:
+		return
+	}
+	if sockets.SetCongestionControl(conn, lossTolerantControl) == nil {
+		c.replaced = own
 	}
 }
 
-// isLossy takes a sample. A loss is random if no queue has preceded it, or if losses keep the window small anyway.
-func (w *lossWatch) isLossy(info unix.TCPInfo) bool {
-	const slackMicroseconds = 1000
-	lost := lostPackets(info)
-	queued := info.Rtt > info.Min_rtt*3/2+slackMicroseconds
-	if info.Data_segs_out-w.first > lossySegments {
-		w.intervals = 0
+// FollowRoundTrip keeps BBR from starving a connection whose round trip has grown, as it does in a full queue. It gives
+// the connection the host's congestion control for that time, and reports whether it has done so. Call it regularly if
+// the connection cannot wait for the ten seconds in which BBR would adapt.
+func FollowRoundTrip(conn net.Conn, shortest, current time.Duration) (yielded bool) {
+	c, ok := conn.(Conn)
+	if !ok {
+		return false
 	}
-	if lost > w.lost && (!queued || info.Snd_ssthresh < smallWindow) {
-		if w.intervals++; w.intervals == 1 {
-			w.first = info.Data_segs_out
-		}
-	} else if lost < w.lost && w.intervals > 0 {
-		w.intervals--
+	w, ok := c.NetConn().(*wide)
+	return ok && w.congestion.follow(w.Conn, shortest, current)
+}
+
+// follow ignores errors, because the connection has had both congestion controls, and so is closed if it refuses one.
+func (c *congestion) follow(conn net.Conn, shortest, current time.Duration) (yielded bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	starving := starvingFactor*shortest + starvingDelay
+	switch {
+	case c.replaced == "":
+	case shortest < c.least: // The handshake has waited in a queue, and the peer is near.
+		restore(conn, c.replaced)
+		c.replaced, c.yielded = "", false
+	case !c.yielded && current > starving:
+		restore(conn, c.replaced)
+		c.yielded = true
+	case c.yielded && current < starving/2:
+		_ = sockets.SetCongestionControl(conn, lossTolerantControl)
+		c.yielded = false
 	}
-	w.lost = lost
-	return w.intervals >= lossyIntervals
+	return c.yielded
 }
 
-// lostPackets leaves out the repetitions that the peer has reported as needless.
-func lostPackets(info unix.TCPInfo) uint32 {
-	return info.Total_retrans - min(info.Dsack_dups, info.Total_retrans)
-}
-
-// starves reports whether BBR's window, which it derives from an estimate of the round trip, is far too small.
-func starves(info unix.TCPInfo, estimate time.Duration) bool {
-	return estimate > 0 && time.Duration(info.Rtt)*time.Microsecond > 3*estimate+starvingDelay
-}
-
-// bbrRoundTrip returns BBR's estimate, or 0 for a connection that does not use BBR.
-func bbrRoundTrip(conn net.Conn) (estimate time.Duration) {
-	_ = sockets.ControlConn(conn, func(fd int) error {
-		info, err := unix.GetsockoptTCPCCBBRInfo(fd, unix.IPPROTO_TCP, unix.TCP_CC_INFO)
-		if err == nil {
-			estimate = time.Duration(info.Min_rtt) * time.Microsecond
-		}
-		return err
-	})
-	return estimate
-}
-
-// replaceControl sets the congestion control of a connection if the kernel has it, and returns the previous one.
-func replaceControl(conn net.Conn, name string) (previous string) {
-	_ = sockets.ControlConn(conn, func(fd int) (err error) {
-		if previous, err = unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION); err != nil {
-			return err
-		}
-		return unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, name)
-	})
-	return previous
+// restore replaces BBR, and lets the connection begin with slow start. It would otherwise inherit BBR's small threshold,
+// and need minutes to open its window. A BBR that has just been set has reset that threshold (bbr_init in Linux).
+func restore(conn net.Conn, own string) {
+	for _, name := range []string{own, lossTolerantControl, own} {
+		_ = sockets.SetCongestionControl(conn, name)
+	}
 }

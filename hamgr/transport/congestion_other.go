@@ -2,9 +2,7 @@
 
 package transport
 
-import "net"
+// congestion does nothing on this platform. Only nodes need it, and they run on Linux.
+type congestion struct{}
 
-// lossWatch does nothing on this platform. Only nodes need it, and they run on Linux.
-type lossWatch struct{}
-
-func (*lossWatch) follow(net.Conn) {}
+func (*Endpoint) chooseControl(*wide) {}

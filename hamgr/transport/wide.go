@@ -17,8 +17,8 @@ const (
 // by one system call.
 type wide struct {
 	net.Conn
-	in     *bufio.Reader // nil: nothing is read ahead
-	losses lossWatch
+	in         *bufio.Reader // nil: nothing is read ahead
+	congestion congestion
 
 	mu   sync.Mutex // guards what follows
 	more int        // writers that have more than a record to write
@@ -52,9 +52,6 @@ func (w *wide) flushLocked() error {
 	w.out = w.out[:0]
 	if len(out) == 0 {
 		return nil
-	}
-	if len(out) > record {
-		w.losses.follow(w.Conn)
 	}
 	_, err := w.Conn.Write(out)
 	return err

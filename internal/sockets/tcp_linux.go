@@ -2,6 +2,7 @@ package sockets
 
 import (
 	"net"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,4 +18,28 @@ func TCPInfo(conn net.Conn) (info unix.TCPInfo) {
 		return err
 	})
 	return info
+}
+
+// ShortestRoundTrip returns the shortest round trip of a TCP connection's last five minutes, or 0 if it has none.
+func ShortestRoundTrip(conn net.Conn) time.Duration {
+	if info := TCPInfo(conn); info.Rtt > 0 {
+		return time.Duration(info.Min_rtt) * time.Microsecond
+	}
+	return 0
+}
+
+// CongestionControl returns the name of a TCP connection's congestion control, or "" for any other or a closed one.
+func CongestionControl(conn net.Conn) (name string) {
+	_ = ControlConn(conn, func(fd int) (err error) {
+		name, err = unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+		return err
+	})
+	return name
+}
+
+// SetCongestionControl changes the congestion control of a TCP connection.
+func SetCongestionControl(conn net.Conn, name string) error {
+	return ControlConn(conn, func(fd int) error {
+		return unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, name)
+	})
 }

@@ -3,6 +3,7 @@ package sockets
 import (
 	"net"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -26,11 +27,18 @@ func TestOnlyAnOpenTCPConnectionHasCounters(t *testing.T) {
 	if got := TCPInfo(dial("tcp", address)); got.State != unix.BPF_TCP_ESTABLISHED {
 		t.Errorf("got the state %d, want an established connection", got.State)
 	}
+	open := dial("tcp", address)
+	if got, want := ShortestRoundTrip(open), time.Duration(TCPInfo(open).Min_rtt)*time.Microsecond; got != want || got == 0 {
+		t.Errorf("got a shortest round trip of %v, want %v", got, want)
+	}
+	if err := SetCongestionControl(open, "reno"); err != nil || CongestionControl(open) != "reno" {
+		t.Errorf("got %q and %v, want reno", CongestionControl(open), err)
+	}
 	closed := dial("tcp", address)
 	closed.Close()
 	pipe, _ := net.Pipe()
 	for name, conn := range map[string]net.Conn{"closed": closed, "UDP": dial("udp", address), "a pipe": pipe} {
-		if got := TCPInfo(conn); got != (unix.TCPInfo{}) {
+		if got := TCPInfo(conn); got != (unix.TCPInfo{}) || ShortestRoundTrip(conn) != 0 || CongestionControl(conn) != "" {
 			t.Errorf("%s: got %+v, want zeroes", name, got)
 		}
 	}

@@ -25,6 +25,7 @@ var allowed = []rule{
 	{"bufferqdisc", "TestSomethingInTheWay/.*", "not supported", "make test on Linux 6.6 or later"},
 	{"detector", "TestThreadExitRevealsKill/.*", "no pidfds for threads", "make test on Linux 6.9 or later"},
 	{"hamgr/domain/hostnet", "TestFilters|TestPackets", "no br_netfilter", "make test after modprobe br_netfilter"},
+	{"hamgr/transport", "TestNearPeerGetsSlowStartBack", "to choose bbr", "make test on a kernel with tcp_bbr"},
 	{"storage", "TestSubvolumesShareTheirSpace", "this kernel has no Btrfs", "make test on a kernel with Btrfs"},
 	{"internal/qos", "TestSet/.*::1.*", "this machine lacks the address", "make test on a machine with IPv6"},
 	{"test/testbed", "TestRealCPU", "this machine has no usable KVM", "make test on a machine with /dev/kvm"},

@@ -22,10 +22,10 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 	links := []lab.Link{
 		{Mbit: 1000, RoundTrip: 10 * time.Millisecond, LossPercent: 0.1},
 		{Mbit: 1000, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
-		{Mbit: 1000, RoundTrip: 60 * time.Millisecond},
-		{Mbit: 1000, RoundTrip: 120 * time.Millisecond},
 		{Mbit: 100, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
 		{Mbit: 50, RoundTrip: 10 * time.Millisecond, LossPercent: 1},
+		{Mbit: 1000, RoundTrip: 60 * time.Millisecond},
+		{Mbit: 1000, RoundTrip: 120 * time.Millisecond},
 	}
 	b := own(t, Options{Hosts: 3, Config: saturatedHosts + "second_path_fallback: false\n"}, 3)
 	must(t, b.StartGuest(t.Context(), "h1", 192))
@@ -73,12 +73,7 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 			tell(t, b, "h1", "unprotect", "g1")
 			protectOnH2("g1", core.Buffer)
 		}
-		began := time.Now()
-		for _, path := range []string{"/alloc?mb=40", "/alloc?mb=0"} {
-			_, err := b.Memory(t.Context(), path)
-			must(t, err)
-		}
-		t.Logf("g1 has filled its memory in %v", time.Since(began).Round(time.Millisecond))
+		t.Logf("g1 has filled its memory in %v", burstOfMemory(t, b))
 		wantSameReplica("g1", "filling the memory")
 
 		stream := stream
@@ -125,4 +120,52 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 	if t.Log(events); !strings.Contains(events, "restart mode avoids") {
 		t.Error("no event names the writes in flight")
 	}
+}
+
+// TestLongerRoundTripAfterLossesCostsNoReplica lets g1 fill 40 MiB of its memory before and after the round trip grows
+// from 10 to 60 ms.
+func TestLongerRoundTripAfterLossesCostsNoReplica(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		before, after lab.Link
+	}{
+		{"faster", lab.Link{Mbit: 100, LossPercent: 1}, lab.Link{Mbit: 1000}},
+		{"faster, without earlier losses", lab.Link{Mbit: 100}, lab.Link{Mbit: 1000}},
+		{"the same rate and loss", lab.Link{Mbit: 200, LossPercent: 0.1}, lab.Link{Mbit: 200, LossPercent: 0.1}},
+		{"the same rate", lab.Link{Mbit: 200, LossPercent: 0.1}, lab.Link{Mbit: 200}},
+		{"the same rate, without earlier losses", lab.Link{Mbit: 200}, lab.Link{Mbit: 200}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			c.before.RoundTrip, c.after.RoundTrip = 10*time.Millisecond, 60*time.Millisecond
+			b := own(t, Options{Hosts: 3, Config: saturatedHosts + "second_path_fallback: false\n"}, 3)
+			must(t, b.StartGuest(t.Context(), "h1", 192))
+			must(t, b.Host("h1").Shape(c.before))
+			protect(t, b, "--backup", "h2")
+			first := protectedNow(t, b).Generation
+			for _, link := range []lab.Link{c.before, c.after} {
+				must(t, b.Host("h1").Shape(link))
+				time.Sleep(time.Second) // The guest is idle when its link changes.
+				took := burstOfMemory(t, b)
+				connection, err := b.Run(t.Context(), "h1", `ss -tin | grep 'bytes_sent:[0-9]\{8\}' |
+					grep -o ' bbr \|cubic \| rtt:[0-9]*\| cwnd:[0-9]*\| ssthresh:[0-9]*' | xargs`)
+				t.Logf("%+v: %v, %s %v", link, took, strings.TrimSpace(connection), err)
+				s, err := b.Status(t.Context(), "h3")
+				must(t, err)
+				if p, _ := s.Guest("g1"); p.Generation != first {
+					t.Fatalf("filling the memory has cost the replica:\n%s", order(t, b, "h3", "events"))
+				}
+			}
+		})
+	}
+}
+
+// burstOfMemory lets g1 fill and free 40 MiB, and returns how long that took.
+func burstOfMemory(t *testing.T, b *Bed) time.Duration {
+	t.Helper()
+	began := time.Now()
+	for _, path := range []string{"/alloc?mb=40", "/alloc?mb=0"} {
+		_, err := b.Memory(t.Context(), path)
+		must(t, err)
+	}
+	return time.Since(began).Round(time.Millisecond)
 }

@@ -108,6 +108,12 @@
 #managers: {}
 #cluster: hamgr
 
+# TCP congestion control for the memory and disks that this host sends.
+#   "auto" replaces CUBIC with BBR if the shortest round trip to the other host is at least 4 ms.
+#   "host" always keeps the host's own.
+#   "bbr" uses BBR for nearer hosts too. That is faster on a lossy link, but can starve other traffic.
+#congestion_control: auto
+
 # Directory for the Raft log. Its disk must not lose synced writes on power failure.
 #data_dir: /var/lib/hamgr
 

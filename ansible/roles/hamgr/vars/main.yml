@@ -13,6 +13,7 @@ hamgr_kinds:
       type: text
       url: text
   cluster: text
+  congestion_control: text
   data_dir: text
   delta_cache_mib: number
   disk_dir: text

@@ -155,12 +155,7 @@ func (b *bottleneckWatch) observe(now time.Time, s loadSample) {
 
 // lossLimitOf returns the share of lost packets from which they slow a connection down.
 func lossLimitOf(conn net.Conn) float64 {
-	var congestionControl string
-	_ = sockets.ControlConn(conn, func(fd int) (err error) { // It fails only for a connection that is closed.
-		congestionControl, err = unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION)
-		return err
-	})
-	if congestionControl == "bbr" {
+	if sockets.CongestionControl(conn) == "bbr" {
 		return notableLoss
 	}
 	return harmfulLoss

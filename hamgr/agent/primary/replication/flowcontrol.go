@@ -81,8 +81,9 @@ type flowControl struct {
 	diskBytes int // the disk writes that are committed with the last checkpoint, and so take a part of its time
 	unsent    int // those of them that were still waiting for the link at its pause
 
-	meter *linkMeter // nil before the initial copy
-	full  bool       // the meter has measured the link
+	meter   *linkMeter // nil before the initial copy
+	full    bool       // the meter has measured the link
+	ceiling float64    // see linkMeter.ceiling
 
 	rate     float64       // bytes of pages per second, before encoding; 0 until measured
 	peak     float64       // the most bytes per second that the link has carried since it was last full, after encoding
@@ -153,10 +154,11 @@ func (f *flowControl) transferTime(bytes int) time.Duration {
 
 // plainRate returns the rate for pages that do not compress.
 func (f *flowControl) plainRate() float64 {
-	if f.full {
-		return f.peak
+	rate := f.peak
+	if !f.full {
+		rate = max(rate, assumedRate)
 	}
-	return max(f.peak, assumedRate)
+	return min(rate, cmp.Or(f.ceiling, rate))
 }
 
 // isLarge reports whether a checkpoint's size, and not the latency, decides how long its commit takes.
@@ -180,7 +182,7 @@ func (f *flowControl) holds(bytes int, ran time.Duration) bool {
 	if bytes <= 2*f.unsent && min(f.took, f.transferTime(bytes+f.unsent)) >= pacing.Adjacent {
 		return false
 	}
-	if f.full && f.slice == 0 && timeFor(bytes-f.previous, f.plainRate()) > f.safeBurst() {
+	if (f.full || f.ceiling > 0) && f.slice == 0 && timeFor(bytes-f.previous, f.plainRate()) > f.safeBurst() {
 		return true // A burst may just have begun, and on a slow link it would outlast even a small commit.
 	}
 	// Once it has begun, throttling continues until the link keeps up with the guest.
@@ -241,7 +243,7 @@ func (f *flowControl) followMeter() {
 	if f.meter == nil {
 		return
 	}
-	f.fastest = max(f.fastest, f.peak)
+	f.fastest, f.ceiling = max(f.fastest, f.peak), f.meter.ceiling()
 	if rate := f.meter.takeRate(); rate > 0 {
 		f.peak, f.full = rate, true
 	}

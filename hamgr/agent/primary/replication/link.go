@@ -129,7 +129,7 @@ func (l *link) tooSlow(stall string) error {
 	if stall != "" {
 		return fmt.Errorf("%w: it had to wait %v because %s", pacing.ErrTooSlow, pacing.MaxDelay, stall)
 	}
-	advice := adviceFor(sockets.TCPInfo(l.conn))
+	advice := adviceFor(sockets.TCPInfo(l.conn), l.meter.loss())
 	if unsent := l.unsent.Load(); float64(unsent) > l.meter.lastRate()*longDrain.Seconds() {
 		advice += fmt.Sprintf("; a checkpoint had to send %.1f MiB of disk writes, which restart mode avoids",
 			float64(unsent)/(1<<20))

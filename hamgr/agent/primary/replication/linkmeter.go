@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/internal/sockets"
 	"github.com/hamgr/hamgr/internal/wait"
 )
@@ -23,6 +24,8 @@ const (
 	minFull, maxFull = 200 * time.Millisecond, 2 * time.Second
 	// The socket takes no more unsent data than the link carries in unsentTime, because each commit waits behind it.
 	unsentTime = 100 * time.Millisecond
+	// A link's loss is measured over the same time as its rate, but over about lossPackets at most.
+	lossPackets = 50_000
 )
 
 // linkMeter measures the link to the backup host with the kernel's counters, which tell a slow link from a slow host.
@@ -39,6 +42,10 @@ type linkMeter struct {
 	bytes   float64       // what the link has carried in that time
 	fresh   bool          // takeRate has not returned the present rate
 	burst   float64       // see noteDelivery; 0 if the link has been full since
+
+	sent, lost float64       // recent packets
+	yielded    bool          // see transport.FollowRoundTrip
+	yieldedAt  time.Duration // fullFor when that last became true
 }
 
 func newLinkMeter() *linkMeter { return &linkMeter{wakeUp: make(chan struct{}, 1)} }
@@ -48,8 +55,15 @@ func (m *linkMeter) wake() { wait.Notify(m.wakeUp) }
 
 // run samples a connection until ctx ends.
 func (m *linkMeter) run(ctx context.Context, conn net.Conn) {
-	m.sample(ctx, func() unix.TCPInfo { return sockets.TCPInfo(conn) }, func(bytes int) { limitUnsent(conn, bytes) })
+	read := func() unix.TCPInfo {
+		info := sockets.TCPInfo(conn)
+		m.noteYield(transport.FollowRoundTrip(conn, microseconds(info.Min_rtt), microseconds(info.Rtt)))
+		return info
+	}
+	m.sample(ctx, read, func(bytes int) { limitUnsent(conn, bytes) })
 }
+
+func microseconds(n uint32) time.Duration { return time.Duration(n) * time.Microsecond }
 
 // sample is run for any source of counters. limit receives the most unsent bytes that the socket should take.
 func (m *linkMeter) sample(ctx context.Context, read func() unix.TCPInfo, limit func(bytes int)) {
@@ -83,6 +97,7 @@ func (m *linkMeter) observe(now time.Time, info unix.TCPInfo) (rate float64) {
 	defer m.mu.Unlock()
 	before, took := m.last, now.Sub(m.at)
 	m.at, m.last = now, info
+	m.countPackets(before, info)
 	busy := time.Duration(info.Busy_time-before.Busy_time) * time.Microsecond
 	forPeer := time.Duration(info.Rwnd_limited-before.Rwnd_limited) * time.Microsecond
 	if min(before.Notsent_bytes, info.Notsent_bytes) < linkBacklog || busy-forPeer < took*9/10 {
@@ -94,7 +109,7 @@ func (m *linkMeter) observe(now time.Time, info unix.TCPInfo) (rate float64) {
 	}
 
 	if m.recent > maxFull {
-		m.recent, m.bytes = m.recent/2, m.bytes/2
+		m.recent, m.bytes, m.sent, m.lost = m.recent/2, m.bytes/2, m.sent/2, m.lost/2
 	}
 	m.recent, m.bytes = m.recent+took, m.bytes+float64(info.Bytes_acked-before.Bytes_acked)
 	if m.recent < minFull {
@@ -102,6 +117,47 @@ func (m *linkMeter) observe(now time.Time, info unix.TCPInfo) (rate float64) {
 	}
 	m.fresh = true
 	return m.bytes / m.recent.Seconds()
+}
+
+// countPackets adds the packets between two samples. The caller holds m.mu.
+func (m *linkMeter) countPackets(before, after unix.TCPInfo) {
+	if m.sent > lossPackets {
+		m.sent, m.lost = m.sent/2, m.lost/2
+	}
+	m.sent += float64(after.Data_segs_out - before.Data_segs_out)
+	m.lost += float64(after.Total_retrans - before.Total_retrans)
+}
+
+// loss returns the share of the recent packets that were lost.
+func (m *linkMeter) loss() float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lost / max(m.sent, 1)
+}
+
+// noteYield records whether the connection is without BBR because its round trip has grown. The rate that it had with
+// BBR says nothing about that time.
+func (m *linkMeter) noteYield(yielded bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if yielded && !m.yielded {
+		m.yieldedAt, m.recent, m.bytes, m.fresh = m.fullFor, 0, 0, false
+	}
+	m.yielded = yielded
+}
+
+// ceiling predicts the rate of a lossy connection that has had to give up BBR, in bytes per second. The first large
+// checkpoint would measure it too late. The result is 0 for any other connection, and once the rate has been measured.
+func (m *linkMeter) ceiling() float64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.yielded || m.lost == 0 || m.fullFor-m.yieldedAt >= maxFull {
+		return 0
+	}
+	// This is the window of a TCP that backs off after each loss (Mathis and others, "The Macroscopic Behavior of the TCP
+	// Congestion Avoidance Algorithm", 1997).
+	packets := math.Sqrt(1.5 * m.sent / m.lost)
+	return packets * float64(m.last.Snd_mss) / microseconds(m.last.Rtt).Seconds()
 }
 
 // takeRate returns the link's rate in bytes per second if it has been measured since the last call, or else 0.
@@ -148,8 +204,9 @@ func (m *linkMeter) timeFull() time.Duration {
 	return m.fullFor
 }
 
-// adviceFor says where to look if a connection in this state has brought no reply for seconds.
-func adviceFor(info unix.TCPInfo) string {
+// adviceFor says where to look if a connection in this state has brought no reply for seconds. loss is the share of its
+// recent packets that were lost.
+func adviceFor(info unix.TCPInfo, loss float64) string {
 	const silentMS = 1000
 	switch {
 	case info.State == unix.BPF_TCP_ESTABLISHED && info.Unacked == 0 && (info.Notsent_bytes == 0 || info.Snd_wnd < info.Snd_mss):
@@ -157,7 +214,7 @@ func adviceFor(info unix.TCPInfo) string {
 	case info.State != unix.BPF_TCP_ESTABLISHED || info.Last_ack_recv >= silentMS:
 		return "check whether that host or the network is down or overloaded"
 	}
-	if loss := lossOf(unix.TCPInfo{}, info); loss >= notableLoss {
+	if loss >= notableLoss {
 		return fmt.Sprintf("the link to that host is too slow, and has lost %.1f%% of the packets", 100*loss)
 	}
 	return "the link to that host is too slow or overloaded"

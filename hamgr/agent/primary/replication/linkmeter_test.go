@@ -85,7 +85,7 @@ func TestAdviceAtTheDelayLimit(t *testing.T) {
 		"a slow link":                 {unix.TCPInfo{State: open, Unacked: 9, Data_segs_out: 1000}, "too slow or overloaded"},
 		"a lossy link":                {unix.TCPInfo{State: open, Unacked: 9, Data_segs_out: 1000, Total_retrans: 20}, "lost 2.0%"},
 	} {
-		if got := adviceFor(c.info); !strings.Contains(got, c.want) {
+		if got := adviceFor(c.info, lossOf(unix.TCPInfo{}, c.info)); !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

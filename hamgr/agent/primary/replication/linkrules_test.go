@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"math"
-	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -173,16 +172,9 @@ func TestCPUsCountOnlyBetweenTwoReadings(t *testing.T) {
 	}
 }
 
-// setControl reports whether the kernel has the congestion control.
-func setControl(conn net.Conn, name string) bool {
-	return sockets.ControlConn(conn, func(fd int) error {
-		return unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, name)
-	}) == nil
-}
-
 func TestBBRToleratesMoreLoss(t *testing.T) {
 	for name, want := range map[string]float64{"reno": harmfulLoss, "bbr": notableLoss} {
-		if conn, _ := tcpPair(t); setControl(conn, name) && lossLimitOf(conn) != want {
+		if conn, _ := tcpPair(t); sockets.SetCongestionControl(conn, name) == nil && lossLimitOf(conn) != want {
 			t.Errorf("%s: got a limit of %g, want %g", name, lossLimitOf(conn), want)
 		}
 	}
@@ -214,4 +206,74 @@ func TestOnlyASlowedGuestHasItsHostAndLinkExamined(t *testing.T) {
 			}
 		})
 	}
+}
+
+// lossyLink has carried 24 MB/s for a second, and lost one packet in 600. Its round trip has then grown to 60 ms.
+func lossyLink() *meteredLink {
+	l := &meteredLink{linkMeter: newLinkMeter(), now: time.Unix(1e9, 0)}
+	l.info = unix.TCPInfo{Data_segs_out: 18_000, Total_retrans: 30, Snd_mss: 1000, Rtt: 60_000}
+	l.carry(time.Second, 24e6, 1<<20, 1, 0)
+	return l
+}
+
+func TestRateWithoutBBRIsPredictedUntilItIsMeasured(t *testing.T) {
+	const predicted = 30 * 1000 / 0.06 // a window of 30 packets
+	l := lossyLink()
+	f := flowControl{meter: l.linkMeter}
+	want := func(when string, rate float64) {
+		t.Helper()
+		if f.followMeter(); math.Abs(f.plainRate()-rate) > 1 {
+			t.Errorf("%s: got %g bytes per second, want %g", when, f.plainRate(), rate)
+		}
+	}
+	want("with BBR", 24e6)
+	l.noteYield(true)
+	want("without it", predicted)
+	l.noteYield(false)
+	want("with BBR again", 24e6)
+	l.noteYield(true)
+	l.carry(maxFull-meterInterval, 2e6, 1<<20, 1, 0)
+	l.noteYield(true)
+	want("while it is being measured", predicted)
+	l.carry(meterInterval, 2e6, 1<<20, 1, 0)
+	want("afterwards", 2e6)
+}
+
+func TestPredictionOnlyLowersTheRateOfALossyLink(t *testing.T) {
+	clean := newLinkMeter()
+	if clean.noteYield(true); clean.ceiling() != 0 || clean.loss() != 0 {
+		t.Errorf("got a ceiling of %g and a loss of %g without any packet, want none", clean.ceiling(), clean.loss())
+	}
+	lossy := lossyLink()
+	if lossy.noteYield(true); lossy.takeRate() != 0 {
+		t.Error("got the rate that the link had with BBR")
+	}
+	if f := (flowControl{full: true, peak: 1e5, ceiling: 1e6}); f.plainRate() != 1e5 {
+		t.Errorf("got %g bytes per second, want the lower rate that was measured", f.plainRate())
+	}
+	if f := (flowControl{ceiling: 12e6}); !f.holds(200<<10, time.Second) {
+		t.Error("the start of a burst has not paused the guest on a link that was never full")
+	}
+}
+
+func TestEarlierLossesAreForgotten(t *testing.T) {
+	l := lossyLink()
+	want := func(when string, share float64) {
+		t.Helper()
+		if got := l.loss(); math.Abs(got-share) > 1e-9 {
+			t.Errorf("%s: got a loss of %g, want %g", when, got, share)
+		}
+	}
+	sendWithoutLoss := func(packets uint32) {
+		l.info.Data_segs_out += packets
+		l.carry(meterInterval, 0, 0, 0, 0)
+	}
+	want("at first", 30.0/18_000)
+	l.carry(maxFull, 24e6, 1<<20, 1, 0)
+	sendWithoutLoss(lossPackets - 9000)
+	want("after a time", 15.0/lossPackets)
+	sendWithoutLoss(2)
+	want("at the limit of packets", 15.0/(lossPackets+2))
+	sendWithoutLoss(lossPackets/2 - 1)
+	want("beyond it", 7.5/lossPackets)
 }
