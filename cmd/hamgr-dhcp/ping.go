@@ -30,7 +30,7 @@ func (s *Server) answersPing(a netip.Addr) bool {
 		return false
 	}
 
-	_ = c.SetWriteDeadline(time.Now().Add(s.config.Probe))
+	_ = c.SetWriteDeadline(time.Now().Add(time.Second)) // The write waits only if the socket's buffer is full.
 	if _, err := c.WriteTo(b, &net.IPAddr{IP: a.AsSlice()}); err != nil {
 		return false
 	}
