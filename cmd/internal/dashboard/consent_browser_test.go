@@ -3,7 +3,6 @@ package dashboard_test
 import (
 	"testing"
 
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -35,7 +34,7 @@ func promisesOnlyTheCopiesOfThePlan(t *testing.T, open opener) {
 		replica bool
 		want    string
 	}{
-		{3, true, "old stays off, with its replica on h"},
+		{3, true, "old stays off, and has only one up-to-date copy until its replica on h"},
 		{2, true, "old stays off, and will have no up-to-date replica."},
 		{2, false, "old stays off, and will have no up-to-date replica."},
 	} {
@@ -59,11 +58,11 @@ func promisesOnlyTheCopiesOfThePlan(t *testing.T, open opener) {
 }
 
 func acceptsARisk(_ *testing.T, open opener) {
-	c := small()
-	c.other = []apiv1.HostGuest{{Domain: "appliance", Node: "h2", MemoryBytes: gib, Running: true}}
-	x := open(c, desk, "#guest/appliance")
+	x := open(withUnprotected("appliance"), phone, "#guest/appliance")
 	x.click("#protect")
-	x.untilText("dialog .progress", "it loses time install the agent Accept this risk")
+	x.untilText("dialog .harmful:first-child", "Needs your consent: it loses time install the agent Accept this risk")
+	x.until("only the risk is marked", `document.querySelectorAll('dialog .harmful, dialog .shape.warn').length === 2`)
+	x.until("the choices fit", `((d) => d.scrollWidth <= d.clientWidth)(document.querySelector('dialog'))`)
 	x.click("#accept-clock")
 	x.click("#do")
 	x.untilText("dialog .progress", "appliance is protected")

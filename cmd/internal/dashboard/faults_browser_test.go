@@ -2,10 +2,8 @@ package dashboard_test
 
 import (
 	"fmt"
-	"net/http"
 	"reflect"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -150,7 +148,7 @@ func cancelsAnIgnoredRequest(t *testing.T, open opener) {
 	if ask[bool](x, `document.querySelector('dialog .shape.good') !== null`) {
 		t.Error("the dialog reports a success")
 	}
-	x.click("#withdraw")
+	x.click("dialog .withdraw")
 	x.untilText("dialog .progress", "The request was abandoned: cancelled by alice")
 	x.click("#close")
 
@@ -311,27 +309,18 @@ func undrainsAnUnreachableHost(_ *testing.T, open opener) {
 	x.click("#undrain")
 	x.click("#do")
 	x.untilText("dialog .progress", "h3 is no longer drained. h3 is unreachable")
-	x.lacks("dialog", "back in service")
+	x.untilText(".events", "h3 is no longer drained.")
+	x.lacks("body", "back in service")
 }
 
 // dropsALateAnswer asks for two dialogs in a row, and delays the plan of the first until the second is shown.
 func dropsALateAnswer(t *testing.T, open opener) {
 	c := small()
-	asked, proceed := make(chan struct{}, 2), make(chan struct{})
-	release := sync.OnceFunc(func() { close(proceed) })
-	defer release()
-	c.before = func(r *http.Request) {
-		if r.URL.Path == "/v1/plan" {
-			asked <- struct{}{}
-			select {
-			case <-proceed:
-			case <-t.Context().Done():
-			}
-		}
-	}
+	slow := c.delay(t, "/v1/plan")
+	slow.hold()
 	x := open(c, desk, "#guest/web1")
 	x.click("#move")
-	check.Receive(t, asked, "the request for a plan")
+	check.Receive(t, slow.asked, "the request for a plan")
 	// A click that was made before the first dialog appeared takes effect now.
 	x.run(`window.plans = 0;
 		const json = Response.prototype.json;
@@ -340,7 +329,7 @@ func dropsALateAnswer(t *testing.T, open opener) {
 		};
 		document.getElementById('stop').click()`)
 	x.untilText("dialog h2", "Stop web1")
-	release()
+	slow.release()
 	x.until("the plan has arrived", `window.plans > 0`)
 	x.lacks("dialog", "Move")
 }
@@ -404,13 +393,151 @@ func seesTheReplicaOfAStoppedGuest(_ *testing.T, open opener) {
 
 func movesAStoppedGuest(t *testing.T, open opener) {
 	c := withStoppedGuest()
+	c.slowCopies = true
 	x := open(c, desk, "#guest/web1")
+	x.lacks("main", "Statistics")
 	x.click("#move")
 	x.untilText("dialog .will", "web1 will move from h1 to h2. It stays off")
+	x.untilText("dialog .progress", "has only one up-to-date copy until its replica on h1 is complete.")
 	x.click("#do")
-	x.untilText("dialog .progress", "web1 is now on h2.")
+	x.untilText("dialog .progress", "web1 is now on h2. web1 has only one up-to-date copy until the copy to h1 is complete")
+	x.until("no success is reported", `document.querySelector('dialog .shape.good') === null`)
+	c.do(func() { c.slowCopies = false })
+	x.untilText("dialog .progress", "web1 is off, with a complete replica on h1.")
 	x.untilText(".events", "The stopped guest web1 moved from h1 to h2.")
 	if given := c.orders(); given != "POST /v1/protections/web1/move" {
 		t.Errorf("got the requests %q, want a move that does not start the guest", given)
+	}
+}
+
+func reportsTheFailedCopyOfAStoppedGuest(_ *testing.T, open opener) {
+	c := withStoppedGuest()
+	c.slowCopies = true
+	x := open(c, desk, "#guest/web1")
+	x.confirm("#move")
+	x.untilText("dialog .progress", "until the copy to h1 is complete")
+	c.do(func() {
+		generation := c.state.Protections["web1"].Generation
+		c.must(core.Command{Kind: core.CopyOffFailed, Domain: "web1", Generation: generation, Cause: "no space"})
+	})
+	x.untilText("dialog .progress", "web1 has only one up-to-date copy: the copy to h1 has failed: no space")
+}
+
+// hurry makes a minute pass whenever the page reads its clock.
+const hurry = `{ let now = Date.now(); Date.now = () => now += 60000; }`
+
+func warnsOfAStoppedGuestThatGetsNoReplica(_ *testing.T, open opener) {
+	c := newCluster(2).upgraded()
+	c.protect("old", "h1", "h2")
+	c.change("old", stopBesideReplica).change("old", func(p *core.Protection) { p.Spare.Complete = false })
+	x := open(c, desk, "#host/h2")
+	x.confirm("#drain")
+	x.untilText("dialog .progress", "Waiting for new replicas: old.")
+	x.run(hurry)
+	x.untilText("dialog .progress", "Not protected now: old.")
+}
+
+func seesTheOutageInEveryView(t *testing.T, open opener) {
+	c := small()
+	c.name = "h3"
+	x := open(c, desk, "#hour")
+	x.untilText("#slowest", "cache")
+	x.lacks("main", "Cluster healthy")
+	c.do(func() {
+		c.change("cache", func(p *core.Protection) { p.Backup = "h2" })
+		c.dead["h1"], c.dead["h2"], c.stale = true, true, &apiv1.Stale{Reason: "no leader: start h1 or h2"}
+		c.noAlarms = true
+	})
+	x.untilText(".verdict", "4 guests may be down")
+	x.untilText("#asof", "No leader; last known state")
+	x.lacks("main", "Slowest guests")
+	if now := ask[string](x, `document.querySelector('.chart b').textContent`); now != "–" {
+		t.Errorf("got the present latency %q, want none", now)
+	}
+
+	const noForecast = "Not available while the cluster has no leader."
+	for view, want := range map[string]string{
+		"events": "The current alarms are unknown", "if-dead": noForecast, "guest/cache": noForecast,
+		"host/h3": noForecast, "": noForecast,
+	} {
+		x.visit(view)
+		x.untilText(".verdict", "4 guests may be down")
+		x.untilText("main", want)
+		x.lacks("main", "No active alarms")
+		x.lacks("main", "median")
+	}
+}
+
+// visit opens another view, and waits until it is drawn.
+func (x *tab) visit(view string) {
+	x.Helper()
+	x.run(fmt.Sprintf(`location.hash = %q`, view))
+	x.until("the view is drawn", `document.querySelector('.view').key === location.hash`)
+}
+
+func withUnprotectedGuests() *cluster {
+	c := site("h%d", 5, 200)
+	c.other = []apiv1.HostGuest{
+		{Domain: "scratch", Node: "h2", Running: true}, {Domain: "test", Node: "h3", Running: true}, {Domain: "old", Node: "h3"},
+	}
+	return c
+}
+
+func countsUnprotectedGuests(_ *testing.T, open opener) {
+	x := open(withUnprotectedGuests(), desk, "")
+	x.untilText("h1", "Cluster healthy, with 2 unprotected guests")
+	x.untilText(".headline", "would survive a host failure. scratch and test would not.")
+	x.untilText(".counts", "200 protected 2 unprotected")
+	x.untilText(".rows li:nth-child(2)", "scratch unprotected")
+}
+
+func dropsTheFilterWithItsBox(_ *testing.T, open opener) {
+	c := site("h%d", 3, 25)
+	x := open(c, screen{width: 1440, height: 2400}, "")
+	x.choose("find", "cache")
+	x.untilText(".found", "8 of 25")
+	c.do(func() { c.must(core.Command{Kind: core.Unprotect, Domain: "prod-web-0000"}) })
+	x.until("all guests are listed without a filter",
+		`document.getElementById('find') === null && document.querySelectorAll('.rows .guest').length === 24`)
+}
+
+func withDegradedGuest() *cluster {
+	c := small()
+	c.protect("accounting-db", "h2", "h1", func(p *core.Protection) { p.Mode = core.ModeRestart })
+	return c.change("accounting-db", func(p *core.Protection) { p.Degraded = "vda is full" })
+}
+
+func readsADegradedGuestOnPhone(t *testing.T, open opener) {
+	x := open(withDegradedGuest(), phone, "")
+	x.untilText(".rows li", "protected (degraded)")
+	if n := ask[int](x, cutNames); n > 0 {
+		t.Errorf("%d names are truncated", n)
+	}
+}
+
+func waitsForTheForecast(t *testing.T, open opener) {
+	for view, path := range map[string]string{"": "/v1/if-dead", "guest/web1": "/v1/protections/web1/explain"} {
+		c := small()
+		slow := c.delay(t, path)
+		slow.hold()
+		x := open(c, desk, "#"+view)
+		x.untilText(".below, #forecast", "Loading…")
+		slow.release()
+		x.untilText(".fates", "h2")
+	}
+}
+
+func withholdsAnOutdatedForecast(t *testing.T, open opener) {
+	for _, view := range []string{"", "if-dead", "host/h1"} {
+		c := small()
+		slow := c.delay(t, "/v1/if-dead")
+		x := open(c, desk, "#"+view)
+		x.untilText(".death", "All protected guests would survive.")
+		slow.hold()
+		c.do(func() { c.fail("h2") })
+		x.untilText(".death", "The cluster has changed. Updating…")
+		x.lacks("main", "guests would survive")
+		slow.release()
+		x.untilText(".death", "would not survive.")
 	}
 }

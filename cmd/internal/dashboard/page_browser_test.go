@@ -118,6 +118,24 @@ func TestPage(t *testing.T) {
 		"copies after a drain":        promisesOnlyTheCopiesOfThePlan,
 		"drain a dead host":           drainsADeadHost,
 		"unknown guests of a host":    knowsThatGuestsOfADeadHostAreUnknown,
+
+		"closed: the order is sent":      sendsAConfirmedOrder,
+		"closed: a refusal is shown":     showsALateRefusal,
+		"closed: unseen harm":            asksAgainAboutUnseenHarm,
+		"closed: failed checks":          reportsFailedChecks,
+		"closed: the cluster changes":    reportsALateObstacle,
+		"closed: another dialog is open": keepsAnOrderBehindAnotherDialog,
+		"closed: many orders":            followsManyOrders,
+		"closed: the result is unknown":  admitsAnUnknownResult,
+		"which outcomes leave a notice":  keepsOnlyBadNews,
+		"a stopped guest's copy fails":   reportsTheFailedCopyOfAStoppedGuest,
+		"a stopped guest gets no copy":   warnsOfAStoppedGuestThatGetsNoReplica,
+		"an outage in every view":        seesTheOutageInEveryView,
+		"unprotected guests are counted": countsUnprotectedGuests,
+		"the filter goes with its box":   dropsTheFilterWithItsBox,
+		"a degraded guest on a phone":    readsADegradedGuestOnPhone,
+		"the forecast is loading":        waitsForTheForecast,
+		"the forecast is outdated":       withholdsAnOutdatedForecast,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -270,7 +288,7 @@ func isAskedAgain(t *testing.T, open opener) {
 	x.untilText("dialog .progress", "web1 will get a new replica on h1.")
 	c.do(func() { c.dead["h1"] = true; c.settle() })
 	x.click("#do")
-	x.untilText("dialog", "The cluster has changed. Review")
+	x.untilText("dialog", "Not sent. The cluster has changed. Review")
 	x.untilText("dialog .will", "web1 will move from h2 to h3.")
 	if given := c.orders(); given != "" {
 		t.Errorf("got the commands %q, want none", given)

@@ -37,13 +37,33 @@ func restoredGuest() *cluster {
 
 func scenes() map[string]scene {
 	all := map[string]scene{
-		"dialog-move":        dialogScene(small, "guest/web1", "#move"),
-		"dialog-unprotect":   dialogScene(small, "guest/web1", "#unprotect"),
-		"dialog-drain":       dialogScene(small, "host/h1", "#drain"),
-		"dialog-protect":     dialogScene(trouble, "guest/build", "#protect"),
-		"dialog-restored":    dialogScene(restoredGuest, "guest/shop", "#protect"),
-		"dialog-long-drain":  dialogScene(busyHosts, "host/h1", "#drain"),
-		"dialog-start":       dialogScene(withStaleCopy, "guest/web1", "#start"),
+		"dialog-move":         dialogScene(small, "guest/web1", "#move"),
+		"dialog-unprotect":    dialogScene(small, "guest/web1", "#unprotect"),
+		"dialog-drain":        dialogScene(small, "host/h1", "#drain"),
+		"dialog-protect":      dialogScene(trouble, "guest/build", "#protect"),
+		"dialog-restored":     dialogScene(restoredGuest, "guest/shop", "#protect"),
+		"dialog-long-drain":   dialogScene(busyHosts, "host/h1", "#drain"),
+		"dialog-start":        dialogScene(withStaleCopy, "guest/web1", "#start"),
+		"dialog-risk":         dialogScene(func() *cluster { return withUnprotected("appliance") }, "guest/appliance", "#protect"),
+		"dialog-stopped":      dialogScene(withStoppedGuest, "guest/web1", "#move"),
+		"unprotected-cluster": {cluster: withUnprotectedGuests},
+		"degraded-cluster":    {cluster: withDegradedGuest},
+		"leaderless-hour":     {cluster: withoutLeader, address: "hour"},
+		"leaderless-events":   {cluster: withoutLeader, address: "events"},
+		"leaderless-guest":    {cluster: withoutLeader, address: "guest/cache"},
+		"notices-cluster": {small, "guest/web1", func(x *tab, c *cluster) {
+			x.expected = "403"
+			c.do(func() { c.ignoresACPI = true })
+			x.confirm("#stop")
+			x.untilText("dialog", "was asked")
+			x.click("#close")
+			c.do(func() { c.refuse = forbidden })
+			x.visit("guest/db1")
+			x.confirm("#move")
+			x.click("#close")
+			x.untilText(".notice", forbidden.Message)
+			x.visit("")
+		}},
 		"stopped-cluster":    {cluster: withStoppedGuest},
 		"site-cluster":       {cluster: largeSite},
 		"site-hosts":         {largeSite, "", func(x *tab, _ *cluster) { x.click(".hosts summary") }},

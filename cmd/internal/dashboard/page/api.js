@@ -1,6 +1,7 @@
 // Requests to hamgr. They go to where the page comes from, which passes them on.
 
 const usual = 10000; // ms: enough for hamgr dashboard to switch to another host
+const long = 40000; // ms for a request that hosts have to work on
 
 // Refusal is what the API says when it does not do something, or what is to be said when nobody answers.
 export class Refusal extends Error {
@@ -50,7 +51,19 @@ async function request(method, path, body, patience) {
 }
 
 export const get = (path, patience = usual) => request('GET', path, undefined, patience);
-export const order = (method, path, body, patience = 40000) => request(method, path, body, patience);
+export const post = (path, body) => request('POST', path, body, long);
+export const order = (method, path, body, patience = long) => beforeLeaving(request(method, path, body, patience));
+
+// beforeLeaving makes the browser ask before it leaves the page, until some work has ended that would be lost with the page.
+export async function beforeLeaving(work) {
+  const object = (e) => e.preventDefault();
+  addEventListener('beforeunload', object);
+  try {
+    return await work;
+  } finally {
+    removeEventListener('beforeunload', object);
+  }
+}
 
 export const guestPath = (name) => '/v1/protections/' + encodeURIComponent(name);
 export const hostPath = (name) => '/v1/nodes/' + encodeURIComponent(name);

@@ -1,7 +1,7 @@
 // What was measured in the last hour.
 
 import {h} from './dom.js';
-import {hourOf, ms, percent, rate} from './words.js';
+import {hourOf, isDown, ms, percent, rate} from './words.js';
 import {toGuest} from './routes.js';
 
 const [width, height] = [360, 56];
@@ -56,7 +56,7 @@ function line(values, top) {
   return d;
 }
 
-function chart(m, history) {
+function chart(m, history, current) {
   const values = history[m.field] || [];
   const there = values.filter((v) => v !== null);
   if (there.length === 0)
@@ -69,7 +69,7 @@ function chart(m, history) {
   const step = m.step ?? 1;
   const top = nice(Math.max(most, m.least) / step) * step;
   const moment = Date.parse(history.end) - (values.length - 1 - values.indexOf(most)) * history.step_s * 1000;
-  const now = values.at(-1) ?? values.at(-2);
+  const now = current ? (values.at(-1) ?? values.at(-2)) : null;
   const text = `peak ${m.unit(most)} at ${hourOf(moment)}`;
   return h(
     'figure',
@@ -153,19 +153,22 @@ function table(history) {
   );
 }
 
-export function charts(history) {
+// charts draws the last hour. Unless current is set, the newest measurement is not shown as the present one.
+export function charts(history, current) {
   if (!history) return h('p', {class: 'none'}, history === undefined ? 'Loading…' : 'No data available.');
   return h(
     'div',
     {class: 'charts'},
-    measures.map((m) => chart(m, history)),
+    measures.map((m) => chart(m, history, current)),
     table(history),
   );
 }
 
-// slowest lists the guests whose output waits longest now.
+// slowest lists the guests whose output waits longest now. The last measurements of a guest that is down say nothing about that.
 export function slowest(protections) {
-  const list = protections.filter((p) => p.stats?.output_ms_p50).sort((a, b) => b.stats.output_ms_p50 - a.stats.output_ms_p50);
+  const list = protections
+    .filter((p) => p.stats?.output_ms_p50 && !isDown(p))
+    .sort((a, b) => b.stats.output_ms_p50 - a.stats.output_ms_p50);
   const cells = (p) => [ms(p.stats.output_ms_p50), percent(p.stats.stood_percent || 0)].map((text) => h('td', null, text));
   return (
     list.length > 0 &&

@@ -1,6 +1,6 @@
 // A request for a drain or a move carries the harm that the operator has seen in its plan. A guest that would suffer more waits.
 
-import {order} from './api.js';
+import {post} from './api.js';
 import {h, say} from './dom.js';
 import {listed, many, ours} from './words.js';
 
@@ -13,6 +13,8 @@ function describe(g) {
     const later = g.reboot ? say`. Once it can leave, it will be rebooted: ${ours(g.reboot)}` : [];
     return {tone: 'warn', harmful, text: [...say`${g.domain} stays on ${g.from}: ${ours(g.stays)}`, ...later]};
   }
+  if (g.off && g.backup && g.to !== g.from)
+    return {tone: 'good', text: say`${g.domain} stays off, and has only one up-to-date copy until its replica on ${g.backup} is complete.`};
   if (g.off && g.backup) return {tone: 'good', text: say`${g.domain} stays off, with its replica on ${g.backup}.`};
   if (g.off) return {tone: 'warn', text: say`${g.domain} stays off, and will have no up-to-date replica.`};
   const reboot = g.reboot ? say`${g.domain} will be rebooted: ${ours(g.reboot)}. ` : [];
@@ -72,7 +74,7 @@ export function planned(workOf) {
       const work = workOf();
       plans = [];
       try {
-        plans = await order('POST', '/v1/plan', work);
+        plans = await post('/v1/plan', work);
         const stuck = plans.length > 0 && plans.every((g) => g.stays);
         if (stuck && work.move)
           return [{tone: 'bad', refused: true, text: say`${work.move} cannot move: ${ours(plans[0].stays)}`}];

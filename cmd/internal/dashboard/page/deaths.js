@@ -1,11 +1,46 @@
 // What would become of the guests if a host died now.
 
+import {get} from './api.js';
 import {h} from './dom.js';
 import {ours, shape} from './words.js';
 import {toGuest, toHost} from './routes.js';
+import {known, outdated, question} from './store.js';
 
 const shown = 6; // names of guests with the same fate; the others are folded away
 const few = 10; // guests of a host that are all told of at once
+
+const situations = new WeakMap(); // by status, because each card asks for it
+
+// situation changes with everything in the status that a forecast could contradict.
+function situation({status} = known) {
+  if (!situations.has(status)) {
+    const guests = status.protections.map((p) => [p.domain, p.phase, p.primary, p.verdict.replica]);
+    const limits = status.limits?.map((l) => [l.nodes, l.guests]);
+    situations.set(status, JSON.stringify([status.leader, limits, status.nodes.map((n) => n.verdict.condition), guests]));
+  }
+  return situations.get(status);
+}
+
+// forecastQuestions returns the questions about failures of hosts and of the network. They are asked only while wanted says so.
+export const forecastQuestions = (wanted = () => true) =>
+  Object.entries({deaths: '/v1/if-dead', network: '/v1/if-network-fails'}).map(([name, path]) =>
+    question(name, () => (wanted() ? get(path, 20000) : null), {dear: true, stamp: () => wanted() && situation()}),
+  );
+
+// forecast returns the answer to one of those questions. It is undefined until there is one, and null if there is none.
+export const forecast = (name) => (known.status.leader ? known.view[name] : null);
+
+// conclusion draws the result of a forecast. It withholds one that is about an earlier state, which may contradict the summary.
+export function conclusion(name, tone, ...text) {
+  if (outdated(name)) return h('p', {class: 'sum outdated'}, 'The cluster has changed. Updating…');
+  return h('p', {class: 'sum ' + tone}, text);
+}
+
+// noForecast takes the place of a forecast that is undefined or null.
+export function noForecast(answer) {
+  if (!known.status.leader) return h('p', {class: 'none'}, 'Not available while the cluster has no leader.');
+  return h('p', {class: 'none'}, answer === undefined || outdated('deaths') ? 'Loading…' : 'Not available: the managers did not respond.');
+}
 
 // fates are the guests of a host by what would become of them, the worst first. Where many go on, who gets their next replicas is left out.
 function fates(guests) {
@@ -69,30 +104,29 @@ const living = (deaths, nodes) =>
   deaths.filter((d) => nodes.some((n) => n.name === d.node && !n.witness && n.verdict.condition !== 'unreachable')).sort(inOrder);
 
 export function deathCards(deaths, nodes, heading) {
+  if (!deaths) return noForecast(deaths);
   return h(
     'div',
     {class: 'deaths'},
-    living(deaths, nodes).map((d) => {
-      const [tone, text] = summary(d);
-      return h(
+    living(deaths, nodes).map((d) =>
+      h(
         'section',
         {class: 'card death', key: d.node},
         h(heading, null, 'If ', toHost(d.node), ' fails'),
-        h('p', {class: 'sum ' + tone}, text),
+        conclusion('deaths', ...summary(d)),
         d.guests.length > 0 && fateList(d),
-      );
-    }),
+      ),
+    ),
   );
 }
 
 export function deathView(deaths, nodes) {
-  if (!deaths)
-    return h('p', {class: 'none'}, deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.');
+  if (!deaths) return noForecast(deaths);
   const bad = living(deaths, nodes).filter((d) => summary(d)[0] === 'bad');
   return [
-    h(
-      'p',
-      {class: 'sum ' + (bad.length ? 'bad' : 'good')},
+    conclusion(
+      'deaths',
+      bad.length ? 'bad' : 'good',
       shape(bad.length ? 'bad' : 'good'),
       ' ',
       bad.length
@@ -116,7 +150,7 @@ export function networkCard(impact, heading) {
     'section',
     {class: 'card death', id: 'network-impact', key: 'network-impact'},
     h(heading, null, 'If the management network fails'),
-    h('p', {class: 'sum ' + (impact.survives ? 'good' : 'bad')}, h('bdi', null, sentence(impact.outcome))),
+    conclusion('network', impact.survives ? 'good' : 'bad', h('bdi', null, sentence(impact.outcome))),
     impact.advice && h('p', null, h('bdi', null, sentence(impact.advice))),
   );
 }

@@ -109,7 +109,7 @@ const told = {
   'copy-off-cancelled': ['', (e) => say`The copy of the stopped guest ${guest(e)} to ${target(e)} was cancelled.`],
   'host-booted': ['', (e) => say`${node(e)} rebooted, and ${guest(e)} is not running.`],
   drain: ['', (e) => say`Draining ${node(e)}.`],
-  undrain: ['', (e) => say`${node(e)} is back in service.`],
+  undrain: ['', (e) => say`${node(e)} is no longer drained.`],
   'node-joined': ['', (e) => say`${node(e)} joined the cluster.`],
   'node-removed': ['', (e) => say`${h('bdi', null, e.node || '')} was removed from the cluster.`],
   'host-reported': ['warn', (e) => say`A monitor reported that ${node(e)} is failing.`],
@@ -230,15 +230,17 @@ function alarmItem(list) {
 }
 
 // alarmList lists the alarms. A brief list, which has at most that many entries, groups the alarms of one type.
-export function alarmList(all, brief) {
+export function alarmList({alarms: all, status, lost}, brief) {
   const most = brief || 200;
   if (!all) return h('p', {class: 'none'}, all === undefined ? 'Loading…' : 'Alarms are not available.');
-  if (all.length === 0) return h('p', {class: 'none'}, 'No active alarms.');
+  const unknown = (lost || !status.leader) && `The current alarms are unknown, because the cluster ${lost ? 'is unreachable' : 'has no leader'}.`;
+  if (all.length === 0) return h('p', {class: 'none'}, unknown || 'No active alarms.');
   const groups = similar(
     all.toSorted((a, b) => worst.indexOf(a.severity) - worst.indexOf(b.severity) || (a.since < b.since ? 1 : -1)),
     (a) => (brief ? a.type : a.id),
   );
   return [
+    unknown && h('p', {class: 'none'}, unknown, ' These are the last known ones.'),
     h('ul', {class: 'events'}, groups.slice(0, most).map(alarmItem)),
     groups.length > most && h('p', null, h('a', {href: '#events'}, `${groups.slice(most).flat().length} more`)),
   ];

@@ -2,12 +2,13 @@
 
 import {get, guestPath} from './api.js';
 import {h, say} from './dom.js';
-import {bytes, lasting, many, modes, ms, ours, percent, problems, rate, sentence, shape, when} from './words.js';
+import {bytes, isDown, lasting, many, modes, ms, ours, percent, problems, rate, sentence, shape, when} from './words.js';
 import {charts} from './charts.js';
+import {noForecast} from './deaths.js';
 import {eventList} from './events.js';
 import {failoverPicture} from './failover.js';
 import {guestsOf, oneGuest} from './picture.js';
-import {eventsQuestion, findGuest as find, findHost, known, question} from './store.js';
+import {eventsQuestion, findGuest as find, findHost, known, outdated, question} from './store.js';
 import {actionBar} from './actions.js';
 import {cancelPower, moveGuest, powerGuest, protectGuest, startAction, startGuest, unprotectGuest} from './orders.js';
 import {toGuest, toHost} from './routes.js';
@@ -27,7 +28,7 @@ export function guestQuestions(name) {
     const faults = problems(known).filter((item) => item.guest === name && !item.advisory).map((item) => item.kind);
     const hosts = known.status.nodes.map((n) => [n.name, n.verdict.text, n.manager]);
     const limits = [limitsOf(name).length, known.status.shortages?.length];
-    return JSON.stringify([owner(), backup, verdict?.condition, verdict?.pending, faults, hosts, limits]);
+    return JSON.stringify([owner(), backup, verdict?.condition, verdict?.pending, faults, hosts, limits, known.status.leader]);
   };
   return [
     // Hosts may have to try something before they can tell, so this is asked only when the guest's state is another.
@@ -49,6 +50,7 @@ function facts(rows) {
 
 function measured(p) {
   const x = p.stats;
+  if (p.phase === 'off' || isDown(p)) return [];
   if (!x) return [['Statistics', 'not available: the host is not responding or has just started']];
   if (x.function)
     return [
@@ -110,13 +112,12 @@ function options(p) {
 }
 
 function ifDead(e) {
+  if (!known.status.leader || !e) return noForecast(e);
   const all = e.if_dead || [];
+  if (all.length === 0) return h('p', {class: 'none'}, 'There is no forecast for the guest in its present state.');
   const matters = all.filter((d) => !d.unaffected);
   const rest = all.length - matters.length;
-  return h(
-    'section',
-    {class: 'card'},
-    h('h2', null, 'If a host fails now'),
+  return [
     h(
       'ul',
       {class: 'fates'},
@@ -138,13 +139,13 @@ function ifDead(e) {
         e.unfit.map((u) => h('li', {key: u.node}, toHost(u.node), ': ', h('bdi', null, ours(u.why)))),
       ),
     ],
-  );
+  ];
 }
 
 // explained is what the managers say of the guest as it is now; undefined while they are asked.
 function explained(p) {
   const e = known.view.explain;
-  return e && e.phase !== p.phase ? undefined : e;
+  return outdated('explain') || (e && e.phase !== p.phase) ? undefined : e;
 }
 
 function why(p) {
@@ -244,12 +245,12 @@ export function guestView(name) {
             ]),
           ),
         h('section', {class: 'card'}, h('h2', null, 'Failovers'), stories()),
-        p && explained(p) && ifDead(explained(p)),
+        p && h('section', {class: 'card', id: 'forecast'}, h('h2', null, 'If a host fails now'), ifDead(explained(p))),
       ),
       h(
         'div',
         null,
-        p && h('section', {class: 'card'}, h('h2', null, 'Last hour'), charts(known.view.history)),
+        p && h('section', {class: 'card'}, h('h2', null, 'Last hour'), charts(known.view.history, !isDown(p))),
         h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.view.events, 50)),
       ),
     ),

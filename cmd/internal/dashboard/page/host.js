@@ -1,21 +1,18 @@
 // One host: what is on it, and what would become of that.
 
-import {get} from './api.js';
 import {h, say} from './dom.js';
 import {bytes, downFirst, many, ours, sentence, shape} from './words.js';
 import {actionBar} from './actions.js';
 import {drainHost, undrainHost} from './orders.js';
 import {eventList} from './events.js';
-import {fateList, summary} from './deaths.js';
+import {conclusion, fateList, forecast, forecastQuestions, noForecast, summary} from './deaths.js';
 import {guestsOf, unknownGuests} from './picture.js';
-import {eventsQuestion, findHost, known, question} from './store.js';
+import {eventsQuestion, findHost, known} from './store.js';
 import {toGuest} from './routes.js';
 
 const shown = 60; // names
 
-export const hostDeaths = question('deaths', () => get('/v1/if-dead', 20000), {dear: true});
-
-export const hostQuestions = (name) => [hostDeaths, eventsQuestion('node', name)];
+export const hostQuestions = (name) => [...forecastQuestions().filter((q) => q.name === 'deaths'), eventsQuestion('node', name)];
 
 function names(guests) {
   const item = (g) =>
@@ -69,7 +66,7 @@ export function hostView(name) {
   const here = guests.filter((g) => g.at === name);
   const noun = n.verdict.guests_unknown ? 'known guest' : 'guest';
   const replicas = guests.filter((g) => g.backup === name);
-  const death = ((known.status.leader && known.view.deaths) || []).find((d) => d.node === name);
+  const death = forecast('deaths')?.find((d) => d.node === name);
   return [
     h(
       'header',
@@ -128,12 +125,8 @@ export function hostView(name) {
             {class: 'card death'},
             h('h2', null, say`If ${name} fails now`),
             death
-              ? [h('p', {class: 'sum ' + summary(death)[0]}, summary(death)[1]), fateList(death)]
-              : h(
-                  'p',
-                  {class: 'none'},
-                  known.view.deaths === undefined ? 'Loading…' : 'Not available: the managers did not respond.',
-                ),
+              ? [conclusion('deaths', ...summary(death)), fateList(death)]
+              : noForecast(forecast('deaths')),
           ),
         h('section', {class: 'card'}, h('h2', null, 'Events'), eventList(known.view.events, 30)),
       ),

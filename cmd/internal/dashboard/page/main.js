@@ -6,7 +6,7 @@
 //   verdict.js  is all well?              picture.js  hosts and guests; rows.js draws those in sight
 //   charts.js   the last hour             events.js   events and alarms
 //   deaths.js   if a host died            guest.js, failover.js, host.js  one of them
-//   orders.js   what may be ordered, in the dialog of dialog.js; actions.js has the buttons
+//   orders.js   what may be ordered, in the dialog and the notices of dialog.js; actions.js has the buttons
 //
 // The page judges nothing. Conditions, counts, next steps and possible actions all come from the API.
 
@@ -15,32 +15,30 @@ import {h, patch, say} from './dom.js';
 import {alarmList, eventList} from './events.js';
 import {at} from './words.js';
 import {charts, slowest} from './charts.js';
-import {deathCards, deathView, networkCard} from './deaths.js';
+import {deathCards, deathView, forecast, forecastQuestions, networkCard} from './deaths.js';
 import {guestQuestions, guestView} from './guest.js';
 import {here} from './routes.js';
-import {hostDeaths, hostQuestions, hostView} from './host.js';
+import {hostQuestions, hostView} from './host.js';
 import {known, question, show, soon, start} from './store.js';
 import {isSmall, picture} from './picture.js';
 import {verdict} from './verdict.js';
 
 const main = document.getElementById('main');
 const allHistory = question('history', () => get('/v1/history'));
-const networkImpact = question('network', () => get('/v1/if-network-fails', 20000), {dear: true});
 
 const heading = (text) => h('h1', {id: 'title', tabindex: '-1'}, text);
 const alarms = (most) =>
-  h('section', {class: 'card', key: 'alarms'}, h('h2', null, 'Alarms'), alarmList(known.alarms, most));
+  h('section', {class: 'card', key: 'alarms'}, h('h2', null, 'Alarms'), alarmList(known, most));
+const lastHour = () => charts(known.view.history, Boolean(known.status.leader) && !known.lost);
+// banner repeats the summary above another view, unless all is well.
+const banner = () => !known.status.summary.healthy && verdict(known, false);
 
 const views = {
   '': {
     name: 'Cluster',
-    questions: () => [
-      allHistory,
-      question('deaths', () => (isSmall(known) ? get('/v1/if-dead') : null), {dear: true}),
-      {...networkImpact, ask: () => (isSmall(known) ? networkImpact.ask() : null)},
-    ],
+    questions: () => [allHistory, ...forecastQuestions(() => isSmall(known))],
     draw: () => [
-      verdict(known),
+      verdict(known, true),
       h(
         'div',
         {class: 'overview' + (isSmall(known) ? ' few' : '')},
@@ -48,22 +46,21 @@ const views = {
           'div',
           null,
           h('section', {id: 'picture', own: true}),
-          known.view.deaths &&
-            known.status.leader &&
+          isSmall(known) &&
             known.status.protections.length > 0 &&
             h(
               'section',
               {class: 'below'},
               h('h2', null, 'Failure impact'),
-              deathCards(known.view.deaths, known.status.nodes, 'h3'),
-              networkCard(known.view.network, 'h3'),
+              deathCards(forecast('deaths'), known.status.nodes, 'h3'),
+              networkCard(forecast('network'), 'h3'),
             ),
         ),
         h(
           'aside',
           {'aria-label': 'Recent activity'},
           known.alarms && known.alarms.length > 0 && alarms(5),
-          h('section', {class: 'card hour', key: 'hour'}, h('h2', null, 'Last hour'), charts(known.view.history)),
+          h('section', {class: 'card hour', key: 'hour'}, h('h2', null, 'Last hour'), lastHour()),
           h(
             'section',
             {class: 'card', key: 'events'},
@@ -79,13 +76,14 @@ const views = {
     name: 'Performance',
     questions: () => [allHistory],
     draw: () => [
+      banner(),
       heading('Performance'),
       h(
         'p',
         {class: 'lead'},
         'The last hour. Latency and time paused are those of the worst guest. Traffic is the total for all guests.',
       ),
-      h('section', {class: 'card big'}, charts(known.view.history)),
+      h('section', {class: 'card big'}, lastHour()),
       slowest(known.status.protections),
     ],
   },
@@ -93,6 +91,7 @@ const views = {
     name: 'Events',
     questions: () => [],
     draw: () => [
+      banner(),
       heading('Events'),
       alarms(),
       h(
@@ -107,16 +106,18 @@ const views = {
   },
   'if-dead': {
     name: 'Failure impact',
-    questions: () => [hostDeaths, networkImpact],
+    questions: () => forecastQuestions(),
     draw: () => [
+      banner(),
       heading('Failure impact'),
       h('p', {class: 'lead'}, 'What would happen to the protected guests if a host or the network failed now.'),
-      deathView(known.status.leader ? known.view.deaths : null, known.status.nodes),
-      networkCard(known.status.leader && known.view.network, 'h2'),
+      deathView(forecast('deaths'), known.status.nodes),
+      networkCard(forecast('network'), 'h2'),
     ],
   },
-  guest: {questions: guestQuestions, draw: guestView},
-  host: {questions: hostQuestions, draw: hostView},
+  // These show their own faults, but without a leader they are only the last known state.
+  guest: {questions: guestQuestions, draw: (name) => [!known.status.leader && banner(), guestView(name)]},
+  host: {questions: hostQuestions, draw: (name) => [!known.status.leader && banner(), hostView(name)]},
 };
 
 let shown = null; // the address of what is drawn
@@ -144,7 +145,8 @@ function connection() {
       ),
   );
   const source = known.status && say` via ${known.status.node}`;
-  patch(document.getElementById('asof'), asOf > 0 && [lost ? 'Last updated ' : 'Updated ', at(asOf), source]);
+  const label = lost ? 'Last updated ' : known.status?.leader ? 'Updated ' : 'No leader; last known state as read at ';
+  patch(document.getElementById('asof'), asOf > 0 && [label, at(asOf), source]);
 }
 
 function draw() {

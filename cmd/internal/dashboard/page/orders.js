@@ -9,7 +9,9 @@ import {whyNot} from './actions.js';
 import {guestsOf} from './picture.js';
 import {findGuest as find, findHost, known, look} from './store.js';
 
-const waitEach = 20; // s, for which one request stays open until there is something new
+const waitEach = 2; // s, for which one request stays open until there is something new
+const pollEach = 1000; // ms between two requests while the dialog is closed
+const backupGrace = 15000; // ms for the cluster to choose a new backup host
 const patience = 30000; // ms, for which hamgr may not answer while an order is followed
 
 const stampOf = (p) => (p ? [p.generation, p.phase, p.primary, p.verdict.replica?.host, p.moving].join(' ') : 'none');
@@ -25,47 +27,54 @@ function connections(p) {
   return 'No data or connections are lost.';
 }
 
-// each asks a question again whenever there is a new answer, until enough says so. hamgr may be restarted meanwhile.
+// each asks a question again whenever there is a new answer, until enough says so. hamgr may be restarted meanwhile. A browser has
+// only six connections to a server, so an order without a dialog keeps none of them waiting.
 async function each(path, closed, enough) {
-  let since = '';
-  for (let silent = 0; !closed();) {
+  const glue = path.includes('?') ? '&' : '?';
+  for (let since = '', silent = 0; ; ) {
+    let answer;
     try {
-      const glue = path.includes('?') ? '&' : '?';
-      const answer = await get(
-        path + (since ? `${glue}wait=${waitEach}s&since=${encodeURIComponent(since)}` : ''),
-        (waitEach + 10) * 1000,
-      );
+      answer = await get(path + (since && `${glue}wait=${closed() ? 0 : waitEach}s&since=${encodeURIComponent(since)}`), 15000);
       [since, silent] = [answer.as_of, 0];
-      if (await enough(answer)) return;
     } catch (e) {
       silent ||= Date.now();
-      if (!e.away || Date.now() - silent > patience) throw e;
+      if (!e.away || Date.now() - silent > patience)
+        throw new Refusal({message: `The request was accepted, but its result is unknown: ${e.message}`, advice: 'See the events.'});
       since = '';
-      await pause(1000);
     }
+    if (answer && (await enough(answer))) return;
+    if (!answer || closed()) await pause(pollEach);
   }
 }
 
-// untilProtected tells how a guest gets its replica.
+// hasOneCopy reports whether a guest is off, and lacks an up-to-date replica of its disks.
+const hasOneCopy = (p) => p.phase === 'off' && Boolean(p.disks) && !p.spare?.complete;
+
+// untilProtected tells how a guest that has moved gets its replica.
 async function untilProtected(name, tell, closed) {
-  let backup = null;
+  const looking = 'Looking for a backup host…';
+  tell('busy', looking);
+  const end = (tone, text) => {
+    tell(tone, text, true);
+    return true;
+  };
+  let progress = Date.now();
   await each(guestPath(name), closed, (p) => {
-    if (p.phase === 'protected') {
-      tell('good', say`${name} is protected, with its replica on ${p.backup}.`, backup !== null);
-      return true;
-    }
-    if (p.phase === 'off') {
-      tell('quiet', say`${name} is off and will be protected when it starts.`, backup !== null);
-      return true;
-    }
+    if (p.phase === 'protected') return end('good', say`${name} is protected, with its replica on ${p.backup}.`);
     if (p.phase === 'lost')
       throw new Refusal({
         message: `${name} is lost: ${ours(p.reason || '')}`,
         advice: 'Open the guest to see how to recover it.',
       });
-    const text = p.backup ? say`Copying ${name} to ${p.backup}…` : 'Looking for a backup host…';
-    tell('busy', text, backup !== null);
-    backup = p.backup || '';
+    if (p.phase === 'off' && !p.disks) return end('quiet', say`${name} is off and will be protected when it starts.`);
+    if (p.phase === 'off' && !hasOneCopy(p)) return end('good', say`${name} is off, with a complete replica on ${p.spare.node}.`);
+
+    const exposed = p.phase === 'off' ? say`${name} has only one up-to-date copy` : say`${name} has no replica`;
+    const host = p.backup || p.transfer?.host;
+    if (p.transfer?.problem) return end('warn', [exposed, say`: the copy to ${host} has failed: ${ours(p.transfer.problem)}`]);
+    if (host) progress = Date.now();
+    else if (Date.now() - progress > backupGrace) return end('warn', [exposed, '. Open the guest to see why.']);
+    tell('busy', host ? [exposed, say` until the copy to ${host} is complete…`] : looking, true);
     return false;
   });
 }
@@ -76,11 +85,12 @@ async function moveStopped(name, to, tell, closed) {
   const began = await order('POST', guestPath(name) + '/move?home', {to});
   await each(guestPath(name), closed, (p) => {
     if (p.generation < began.generation) return false; // This host may lag behind.
-    if (p.primary === to) tell('good', say`${name} is now on ${to}.`, true);
+    if (p.primary === to) tell('quiet', say`${name} is now on ${to}.`, true);
     else if (!p.transfer?.move) throw new Refusal({message: `${name} stays on ${p.primary}.`, advice: 'See its events for the reason.'});
     else if (p.transfer.problem) tell('busy', say`Retrying the copy of ${name} to ${to}: ${ours(p.transfer.problem)}`, true);
     return p.primary === to;
   });
+  await untilProtected(name, tell, closed);
 }
 
 export function moveGuest(name) {
@@ -139,7 +149,7 @@ async function followPower(name, request, verb, tell, closed) {
   const asked = say`${name} was asked to ${verb}.`;
   if (!request) return tell('quiet', [asked, ' The cluster cannot report the outcome.']);
   const cancel = () => withdraw(name).catch((e) => tell('bad', e.message));
-  const button = h('button', {type: 'button', id: 'withdraw', class: 'small', onclick: cancel}, 'Cancel the request');
+  const button = h('button', {type: 'button', class: 'small withdraw', onclick: cancel}, 'Cancel the request');
   tell('busy', [asked, ' Waiting for it to respond… ', button]);
   const end = (tone, text) => {
     tell(tone, text, true);
@@ -315,7 +325,7 @@ function riskLine(row, chosen) {
   return {
     tone: 'warn',
     harmful: true,
-    text: [h('bdi', null, ours(row.detail)), remedy, h('label', null, box, ' Accept this risk')],
+    text: [h('strong', null, 'Needs your consent: '), h('bdi', null, ours(row.detail)), remedy, h('label', null, box, ' Accept this risk')],
   };
 }
 
@@ -433,12 +443,14 @@ async function checked(name, chosen) {
   try {
     const options = `&explicit=${explicit}&mode=${chosen.mode}` + (chosen.overlay && '&overlay');
     const all = await get('/v1/check?domain=' + encodeURIComponent(name) + options, agentPatience);
-    const line = (r) => ({
-      tone: r.ok ? 'warn' : 'bad',
-      refused: !r.ok,
-      text: [h('bdi', null, ours(r.detail || r.name)), r.advice && h('bdi', {class: 'advice'}, ours(r.advice))],
-    });
-    const lines = all.filter((r) => !r.ok || r.advice).map((r) => (!r.ok && r.name.startsWith(riskRow) ? riskLine(r, chosen) : line(r)));
+    const text = (r) => [h('bdi', null, ours(r.detail || r.name)), r.advice && h('bdi', {class: 'advice'}, ours(r.advice))];
+    const failed = all.filter((r) => !r.ok);
+    const isRisk = (r) => r.name.startsWith(riskRow);
+    const lines = [
+      ...failed.filter((r) => !isRisk(r)).map((r) => ({tone: 'bad', refused: true, text: text(r)})),
+      ...failed.filter(isRisk).map((r) => riskLine(r, chosen)),
+      ...all.filter((r) => r.ok && r.advice).map((r) => ({tone: 'quiet', text: ['Note: ', text(r)]})),
+    ];
     if (lines.length === 0) lines.push({tone: 'good', text: 'All checks passed.'});
     const {restored, detail} = all.find((r) => r.restored) || {};
     if (restored) lines.unshift({tone: 'quiet', harmful: true, text: sentence(detail)});
@@ -480,19 +492,18 @@ async function firstCopy(began, tell, closed) {
   if (next) await firstCopy(next, tell, closed);
 }
 
-const backupGrace = 15000; // ms for the cluster to choose a new backup host
-
 // untilReplicated follows the guests that a drain has affected, until they are protected or no host takes their replicas.
-async function untilReplicated(names, tell, closed) {
+async function untilReplicated(names, tell) {
   let shown = false;
-  for (let progress = Date.now(); !closed(); await pause(500)) {
-    await look();
+  for (let progress = Date.now(); ; await pause(pollEach)) {
+    if (!shown) await look(); // From then on, the page's own requests are frequent enough.
     const pending = known.status.protections.filter(
-      (p) => names.includes(p.domain) && !['protected', 'off'].includes(p.phase),
+      (p) => names.has(p.domain) && (hasOneCopy(p) || !['protected', 'off'].includes(p.phase)),
     );
     const list = listed(pending.map((p) => say`${p.domain}`));
+    const advances = (p) => ['syncing', 'recovering'].includes(p.phase) || (p.transfer && !p.transfer.problem);
     if (!known.lost && pending.length === 0) return tell('good', 'All affected guests are protected again.', shown);
-    if (!known.lost && pending.some((p) => ['syncing', 'recovering'].includes(p.phase))) progress = Date.now();
+    if (!known.lost && pending.some(advances)) progress = Date.now();
     if (Date.now() - progress > backupGrace)
       return tell('warn', known.lost ? known.lost.error.message : ['Not protected now: ', ...list, '.'], shown);
     tell('busy', ['Waiting for new replicas: ', ...list, '.'], shown);
@@ -526,7 +537,7 @@ export function drainHost(name) {
   };
   const run = async (tell, closed) => {
     const affected = known.status.protections
-      .filter((p) => p.phase !== 'lost' && [p.primary, p.backup].includes(name))
+      .filter((p) => p.phase !== 'lost' && [p.primary, p.verdict.replica?.host].includes(name))
       .map((p) => p.domain);
     await order('POST', hostPath(name) + '/drain', work.request());
     tell('busy', say`Draining ${name}…`);
@@ -541,7 +552,7 @@ export function drainHost(name) {
       }
       return d.empty;
     });
-    if (affected.length > 0) await untilReplicated(affected, tell, closed);
+    if (affected.length > 0) await untilReplicated(new Set(affected), tell);
   };
   ask(plan, run, work.lines);
 }

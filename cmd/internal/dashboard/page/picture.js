@@ -15,7 +15,7 @@ const hostMargin = 38; // px around a host's name in its column
 const tableRows = {wide: 12, narrow: 3}; // more hosts than these are folded away, so that the guests stay in sight
 
 const list = h('ul', {class: 'rows', own: true, 'aria-label': 'Guests'});
-const choice = {text: '', by: ''};
+const choice = {text: '', by: 'state'};
 const rows = new Rows((top) => {
   // the names of the hosts stay in sight
   const section = document.getElementById('picture');
@@ -45,11 +45,12 @@ export function unknownGuests(nodes) {
 export const isSmall = (known) =>
   known.status.protections.length + (known.guests || []).filter((g) => g.running && !g.protected).length <= few;
 
-const urgency = {bad: 0, warn: 1, busy: 2, good: 3, quiet: 4};
+// urgency orders the groups by their tone. Unprotected guests are quiet, but must not be lost behind hundreds of healthy ones.
+const urgency = {bad: 0, warn: 1, busy: 2, unprotected: 3, good: 4, quiet: 5};
 const byName = (a, b) => inOrder(a.name, b.name);
 
 const groupings = {
-  state: ['by state', (g) => [urgency[g.verdict.tone], conditionWords(g.verdict.condition)]],
+  state: ['by state', (g) => [urgency[g.verdict.condition] ?? urgency[g.verdict.tone], conditionWords(g.verdict.condition)]],
   host: ['by host', (g) => [0, 'on ' + plain(g.at)]],
   replica: [
     'by backup host',
@@ -298,7 +299,7 @@ export function picture(section, known) {
   const guests = guestsOf(known);
   const unknown = unknownGuests(nodes);
   const large = isSmall(known);
-  choice.by ||= large ? 'name' : 'state';
+  if (large) choice.text = ''; // The filter goes with its box.
   const found = guests.filter((g) => matches(g, choice.text));
   const all = section.clientWidth;
   const nameWidth = Math.min(Math.max(116, widest(guests.map((g) => g.name), 15)), Math.round(all * 0.4));

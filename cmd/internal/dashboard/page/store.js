@@ -26,11 +26,14 @@ const always = [
   question('guests', () => get('/v1/guests?last-known'), {of: known}),
 ];
 
-// question is something that is asked again and again: after some seconds, or, with a stamp, when that is another. One that is dear is not asked
-// sooner when something happens.
+// question is something that is asked again and again: after some seconds, or, with a stamp, when that is another. One that is dear is
+// asked in both cases, but the longer its answer takes, the later it follows its stamp.
 export function question(name, ask, {of, stamp, dear} = {}) {
-  return {name, ask, of, stamp, dear, next: 0, busy: false};
+  return {name, ask, of, stamp, dear, next: 0, rested: 0, busy: false};
 }
+
+// outdated reports whether the cluster has changed since the present view's answer to a question was requested.
+export const outdated = (name) => questions.some((q) => q.name === name && q.stamp && q.answered !== q.stamp());
 
 // eventsQuestion asks for the events of one guest or host, because known.events has only the newest of the cluster.
 // filter is domain or node.
@@ -82,20 +85,22 @@ export async function look() {
 
 function due(q) {
   if (q.busy) return false;
-  return q.stamp ? q.stamp() !== q.last : Date.now() >= q.next;
+  if (q.dear) return Date.now() >= (q.stamp() === q.answered ? q.next : q.rested);
+  return q.stamp ? q.stamp() !== q.answered : Date.now() >= q.next;
 }
 
 // answer does not keep the rest of the page waiting. A question can fail: nobody knows of alarms while no manager leads.
 async function answer(q) {
+  const [began, stamp] = [Date.now(), q.stamp?.()];
   q.busy = true;
-  q.next = Date.now() + slowEach;
-  q.last = q.stamp && q.stamp();
+  q.next = began + slowEach;
   try {
     q.of[q.name] = await q.ask();
   } catch (e) {
-    if (!e.away || q.of[q.name] === undefined) q.of[q.name] = null;
+    // The last answer outlasts a lost connection, unless it is about another state of the cluster.
+    if (!e.away || q.of[q.name] === undefined || stamp !== q.answered) q.of[q.name] = null;
   }
-  q.busy = false;
+  Object.assign(q, {busy: false, answered: stamp, rested: Math.min(q.next, began + 5 * (Date.now() - began))});
   changed();
 }
 

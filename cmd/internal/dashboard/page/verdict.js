@@ -1,7 +1,8 @@
 // The summary at the top: whether all is well, and if not, what is wrong and what to do. It renders status.summary.
 
 import {h} from './dom.js';
-import {at, conditionWords, many, ours, sentence, shape} from './words.js';
+import {at, conditionWords, inOrder, many, ours, sentence, shape} from './words.js';
+import {guestsOf} from './picture.js';
 import {some, toGuest, toHost} from './routes.js';
 
 const shown = () => (innerWidth > 640 ? 4 : 0); // findings; the others are folded away
@@ -19,34 +20,38 @@ function finding(f) {
   return {tone: f.tone, what: linked(f), todo: [h('bdi', null, ours(sentence(f.advice))), others]};
 }
 
-// well describes a healthy cluster. all lists the guests of its hosts, if they are known.
-function well({guests, counts}, all) {
+// well describes a healthy cluster. all lists the guests of its hosts, if they are known. others names those that run unprotected.
+function well({guests, counts}, all, others) {
   const n = guests - counts.off;
   if (guests === 0 && all?.length === 0) return {what: 'No guests yet', todo: 'Start a guest, then protect it here.'};
   if (guests === 0)
     return {what: 'No guests are protected', todo: 'Select a guest below to protect it against host failure.'};
-  const what = 'Cluster healthy';
-  if (n === 0) return {what, todo: 'All guests are off. They will be protected when they start.'};
-  return {what, todo: `${n === 1 ? 'The protected guest' : `All ${n} protected guests`} would survive a host failure.`};
+  const what = 'Cluster healthy' + (others.length > 0 ? `, with ${many(others.length, 'unprotected guest')}` : '');
+  const exposed = others.length > 0 && [' ', some(others, toGuest), n === 0 ? ' would not survive a host failure.' : ' would not.'];
+  if (n === 0) return {what, todo: ['All protected guests are off. Their protection resumes when they start.', exposed]};
+  return {what, todo: [`${n === 1 ? 'The protected guest' : `All ${n} protected guests`} would survive a host failure.`, exposed]};
 }
 
-// tally shows how many protected guests are in each condition, unless all are simply protected.
-function tally({guests, counts}) {
-  const items = Object.entries(counts).filter(([, n]) => n > 0);
+// tally shows how many guests are in each condition, unless all are simply protected.
+function tally({guests, counts}, unprotected) {
+  const items = Object.entries({...counts, unprotected}).filter(([, n]) => n > 0);
   return (
-    guests > counts.protected &&
+    guests + unprotected > counts.protected &&
     h(
       'ul',
-      {class: 'counts', 'aria-label': 'Protected guests by condition'},
+      {class: 'counts', 'aria-label': 'Guests by condition'},
       items.map(([condition, n]) => h('li', {key: condition}, `${n} ${conditionWords(condition)}`)),
     )
   );
 }
 
-export function verdict({status, guests, lost, asOf}) {
+// verdict draws the summary. It is the title of the view, unless that has its own.
+export function verdict(known, isTitle) {
+  const {status, guests, lost, asOf} = known;
   const summary = {guests: 0, ...status.summary};
+  const unprotected = guestsOf(known).filter((g) => !g.p.phase).map((g) => g.name).sort(inOrder);
   const list = (summary.findings || []).map(finding);
-  let [first, ...others] = summary.healthy ? [well(summary, guests), ...list] : list;
+  let [first, ...others] = summary.healthy ? [well(summary, guests, unprotected), ...list] : list;
   const outage = summary.outage && [h('bdi', {class: 'outage'}, summary.outage + '.'), ' '];
   first = {tone: summary.tone, what: [outage, first?.what], todo: [first?.todo, status.stale && ' Showing the last known state.']};
   if (lost)
@@ -58,12 +63,12 @@ export function verdict({status, guests, lost, asOf}) {
   const item = (f) => h('li', null, shape(f.tone), h('span', null, f.what, ' ', h('span', {class: 'todo'}, f.todo)));
   return h(
     'section',
-    {class: 'verdict ' + first.tone, 'aria-label': 'Cluster health'},
+    {key: 'verdict', class: 'verdict ' + first.tone, 'aria-label': 'Cluster health'},
     h(
       'div',
       {class: 'headline', role: 'status'},
       shape(first.tone),
-      h('div', null, h('h1', {id: 'title', tabindex: '-1'}, first.what), h('p', null, first.todo)),
+      h('div', null, isTitle ? h('h1', {id: 'title', tabindex: '-1'}, first.what) : h('h2', null, first.what), h('p', null, first.todo)),
     ),
     listed > 0 && h('ul', {class: 'findings'}, others.slice(0, listed).map(item)),
     others.length > listed &&
@@ -73,6 +78,6 @@ export function verdict({status, guests, lost, asOf}) {
         h('summary', null, many(others.length - listed, 'more problem')),
         h('ul', {class: 'findings'}, others.slice(listed, 100).map(item)),
       ),
-    tally(summary),
+    tally(summary, unprotected.length),
   );
 }

@@ -52,6 +52,8 @@ export const inOrder = (a, b) => collator.compare(a, b);
 // downRank sorts the guests that are down before those that may be down, and both before all others.
 export const downRank = (g) => ({down: 0, 'may-be-down': 1})[g.verdict.condition] ?? 2;
 
+export const isDown = (g) => downRank(g) < 2;
+
 export const downFirst = (a, b) => downRank(a) - downRank(b) || inOrder(a.name, b.name);
 
 const groupFrom = 4;
