@@ -437,6 +437,20 @@ func warnsOfAStoppedGuestThatGetsNoReplica(_ *testing.T, open opener) {
 	x.untilText("dialog .progress", "Not protected now: old.")
 }
 
+func warnsOfAMovedGuestThatGetsNoReplica(_ *testing.T, open opener) {
+	c := twoHosts()
+	c.edit = func(s *apiv1.Status) {
+		if p := &s.Protections[0]; p.Primary == "h2" {
+			p.Phase, p.Backup = core.Solo, ""
+		}
+	}
+	x := open(c, desk, "#guest/web1")
+	x.confirm("#move")
+	x.untilText("dialog .progress", "web1 is running on h2. Looking for a backup host…")
+	x.run(hurry)
+	x.untilText("dialog .progress", "web1 has no replica. Open the guest to see why.")
+}
+
 func seesTheOutageInEveryView(t *testing.T, open opener) {
 	c := small()
 	c.name = "h3"
@@ -540,4 +554,43 @@ func withholdsAnOutdatedForecast(t *testing.T, open opener) {
 		slow.release()
 		x.untilText(".death", "would not survive.")
 	}
+}
+
+// stoppedInASite has 30 guests, of which the first two are off on h1 and h2. Their replicas are on the next hosts.
+func stoppedInASite() *cluster {
+	c := site("h%d", 5, 30)
+	return c.change("prod-web-0000", stopBesideReplica).change("prod-postgres-0001", stopBesideReplica)
+}
+
+func warnsOfAStoppedGuestOnADeadHost(_ *testing.T, open opener) {
+	c := withStoppedGuest()
+	c.name, c.dead["h1"] = "h2", true
+	x := open(c, desk, "")
+	x.untilText(".rows .guest.warn", "web1 off (degraded)")
+	x.untilText(".verdict", "web1 is off, and would not survive a failure of h2")
+	x.visit("guest/web1")
+	x.untilText(".facts", "its host h1 is unreachable")
+	x.until("the age of the phase is not that of the fault", `document.querySelector('.subject .since') === null`)
+}
+
+func warnsOfAGuestThatStopsDuringItsSync(_ *testing.T, open opener) {
+	c := stoppedInASite().change("prod-web-0000", func(p *core.Protection) { p.Since, p.Spare = time.Now(), core.Spare{} })
+	x := open(c, desk, "")
+	x.untilText(".verdict.warn", "prod-web-0000 is off, and would not survive a failure of h1")
+	x.untilText(".rows li:first-child", "off (degraded) 1")
+	x.untilText(".rows li:nth-child(2)", "0000 off (degraded)")
+}
+
+func seesAnOrdinaryStart(_ *testing.T, open opener) {
+	c := newCluster(3).upgraded()
+	c.protect("web1", "h1", "h2")
+	c.must(core.Command{Kind: core.ShutDown, Domain: "web1", Generation: c.state.Protections["web1"].Generation})
+	c.edit = func(s *apiv1.Status) { s.Protections[0].Since = time.Now() } // It stays recent in a slow test.
+	c.must(c.state.StartCommand(c.state.Protections["web1"], ""))
+	x := open(c, desk, "")
+	x.untilText(".verdict.busy", "web1 is starting")
+	x.untilText(".rows .box", "starting")
+	x.lacks(".rows", "down")
+	c.do(func() { c.step() })
+	x.untilText(".verdict.busy", "web1 has started, and has no replica yet")
 }

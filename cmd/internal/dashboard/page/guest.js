@@ -50,7 +50,7 @@ function facts(rows) {
 
 function measured(p) {
   const x = p.stats;
-  if (p.phase === 'off' || isDown(p)) return [];
+  if (p.verdict.condition === 'off' || isDown(p)) return [];
   if (!x) return [['Statistics', 'not available: the host is not responding or has just started']];
   if (x.function)
     return [

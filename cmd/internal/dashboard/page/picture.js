@@ -49,8 +49,14 @@ export const isSmall = (known) =>
 const urgency = {bad: 0, warn: 1, busy: 2, unprotected: 3, good: 4, quiet: 5};
 const byName = (a, b) => inOrder(a.name, b.name);
 
+// byState returns the rank and the title of a guest's group. Stopped guests may be well or not, so they form several groups.
+const byState = ({verdict: {condition, tone, text}}) => [
+  urgency[condition] ?? urgency[tone],
+  condition === 'off' ? text : conditionWords(condition),
+];
+
 const groupings = {
-  state: ['by state', (g) => [urgency[g.verdict.condition] ?? urgency[g.verdict.tone], conditionWords(g.verdict.condition)]],
+  state: ['by state', byState],
   host: ['by host', (g) => [0, 'on ' + plain(g.at)]],
   replica: [
     'by backup host',
@@ -123,7 +129,11 @@ const looks = {
   off: ['alone', 'off', 'Off on '],
   unprotected: ['alone', 'running', 'Running on '],
 };
-const lookOf = (g) => looks[g.verdict.condition] || ['runs', 'running', 'Running on '];
+
+function lookOf({verdict: {condition}, p}) {
+  if (condition === 'off' && p.phase === 'recovering') return ['coming', 'starting', 'Starting on '];
+  return looks[condition] || ['runs', 'running', 'Running on '];
+}
 
 // replicaLooks has the class and the text of a replica's box, by its state.
 const replicaLooks = {
