@@ -556,10 +556,10 @@ func withholdsAnOutdatedForecast(t *testing.T, open opener) {
 	}
 }
 
-// stoppedInASite has 30 guests, of which the first two are off on h1 and h2. Their replicas are on the next hosts.
-func stoppedInASite() *cluster {
-	c := site("h%d", 5, 30)
-	return c.change("prod-web-0000", stopBesideReplica).change("prod-postgres-0001", stopBesideReplica)
+// withSingleCopy has 30 guests, of which two are off. One of those has just stopped during its sync.
+func withSingleCopy() *cluster {
+	c := site("h%d", 5, 30).change("prod-postgres-0001", stopBesideReplica)
+	return c.change("prod-web-0000", func(p *core.Protection) { p.Phase, p.Backup, p.Since = core.Off, "", time.Now() })
 }
 
 func warnsOfAStoppedGuestOnADeadHost(_ *testing.T, open opener) {
@@ -574,8 +574,7 @@ func warnsOfAStoppedGuestOnADeadHost(_ *testing.T, open opener) {
 }
 
 func warnsOfAGuestThatStopsDuringItsSync(_ *testing.T, open opener) {
-	c := stoppedInASite().change("prod-web-0000", func(p *core.Protection) { p.Since, p.Spare = time.Now(), core.Spare{} })
-	x := open(c, desk, "")
+	x := open(withSingleCopy(), desk, "")
 	x.untilText(".verdict.warn", "prod-web-0000 is off, and would not survive a failure of h1")
 	x.untilText(".rows li:first-child", "off (degraded) 1")
 	x.untilText(".rows li:nth-child(2)", "0000 off (degraded)")

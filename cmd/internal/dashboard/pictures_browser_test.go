@@ -47,7 +47,7 @@ func scenes() map[string]scene {
 		"dialog-risk":         dialogScene(func() *cluster { return withUnprotected("appliance") }, "guest/appliance", "#protect"),
 		"dialog-stopped":      dialogScene(withStoppedGuest, "guest/web1", "#move"),
 		"unprotected-cluster": {cluster: withUnprotectedGuests},
-		"single-copy-cluster": {cluster: func() *cluster { return stoppedInASite().fail("h1") }},
+		"single-copy-cluster": {cluster: withSingleCopy},
 		"degraded-cluster":    {cluster: withDegradedGuest},
 		"leaderless-hour":     {cluster: withoutLeader, address: "hour"},
 		"leaderless-events":   {cluster: withoutLeader, address: "events"},
