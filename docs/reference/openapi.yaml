@@ -1207,6 +1207,27 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/hook-risks:
+    get:
+      description: 'Required role: root.'
+      operationId: get-v1-agent-hook-risks
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                items:
+                  $ref: '#/components/schemas/finding.Finding'
+                type:
+                  - array
+                  - "null"
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Returns the risks that this host's libvirt hooks are for any guest with a replica
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/host-key:
     get:
       description: 'Required role: root.'
@@ -4428,6 +4449,8 @@ components:
           type:
             - array
             - "null"
+        routine:
+          type: boolean
         severity:
           type: string
         tone:
@@ -4634,6 +4657,8 @@ components:
           type: integer
         memory_bytes:
           type: integer
+        missing_image:
+          type: string
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
@@ -5878,6 +5903,8 @@ components:
           type: integer
         memory_bytes:
           type: integer
+        missing_image:
+          type: string
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
@@ -6136,6 +6163,8 @@ components:
           type: integer
         memory_bytes:
           type: integer
+        missing_image:
+          type: string
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
@@ -7404,6 +7433,8 @@ components:
           type: boolean
         live_only:
           type: boolean
+        missing_image:
+          type: string
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
@@ -8224,6 +8255,8 @@ components:
           type: integer
         memory_bytes:
           type: integer
+        missing_image:
+          type: string
         mode:
           description: 'Known values: buffer, checkpoint, restart.'
           type: string
@@ -8713,6 +8746,8 @@ components:
         message:
           type: string
         missing:
+          type: boolean
+        routine:
           type: boolean
         severity:
           type: string
