@@ -31,6 +31,11 @@ func TestVirshDoesNotMeetACheckpoint(t *testing.T) {
 				t.Errorf("libvirt obeyed %d of 200 suspends", obeyed)
 			}
 
+			states = saidOn(t, b, "h1", "for i in $(seq 30); do virsh -q domstate g1; sleep 1; done")
+			if running := strings.Count(states, "running"); running != 30 {
+				t.Errorf("libvirt reported the guest as running in %d of 30 answers", running)
+			}
+
 			// hamgr does not watch a copy of virsh, which therefore shows what the load alone costs.
 			onHost(t, b, "h1", `cp "$(command -v virsh)" /var/tmp/unwatched`)
 			latency := func(command string) float64 {

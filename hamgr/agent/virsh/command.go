@@ -6,10 +6,13 @@ import (
 	"time"
 )
 
+// urgentCommands interrupt a guest's service anyway, and a script's next step relies on their effect.
+var urgentCommands = []string{"suspend", "shutdown", "reboot", "domfsfreeze", "domfsthaw"}
+
 // command is one run of virsh.
 type command struct {
 	domains []string // the names, UUIDs or IDs that it may act on
-	urgent  bool     // it suspends, freezes or thaws a guest
+	urgent  bool     // it is one of urgentCommands, or freezes a guest with --quiesce
 	looped  bool     // its script has just run another command
 	began   time.Time
 	runs    func() bool
@@ -31,8 +34,7 @@ func parse(args []string) command {
 			continue
 		}
 		c.domains = append(c.domains, domainsIn(words[1:])...)
-		c.urgent = c.urgent || slices.Contains([]string{"suspend", "domfsfreeze", "domfsthaw"}, words[0]) ||
-			slices.Contains(words, "--quiesce")
+		c.urgent = c.urgent || slices.Contains(urgentCommands, words[0]) || slices.Contains(words, "--quiesce")
 	}
 	return c
 }
