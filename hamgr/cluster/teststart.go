@@ -126,9 +126,9 @@ func (c *Candidates) noteTestLocked(key candidate, t test) {
 	case t.result.Why == "":
 		t.lasted = provenFor
 	case before.result.Why == "":
-		t.lasted = retestAfter
+		t.lasted, t.result.FailingSince = retestAfter, t.ended
 	default:
-		t.lasted = min(2*before.lasted, maxRetestAfter)
+		t.lasted, t.result.FailingSince = min(2*before.lasted, maxRetestAfter), before.result.FailingSince
 	}
 	t.until = t.ended.Add(t.lasted)
 	c.tests[key] = t

@@ -59,6 +59,22 @@ func (h *testedHosts) finish(t *testing.T, result error) {
 	synctest.Wait()
 }
 
+func TestSeriesOfFailedTestStartsKeepsItsBeginning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, began := newTestedHosts(), time.Now()
+		for i, c := range []struct {
+			result error
+			want   time.Time
+		}{{errExpired, began}, {errExpired, began}, {nil, time.Time{}}, {errExpired, began.Add(3 * provenFor)}} {
+			h.finish(t, c.result)
+			if got := h.view().LastTest(h.guest, "h2").FailingSince; !got.Equal(c.want) {
+				t.Errorf("result %d: got %v, want %v", i, got, c.want)
+			}
+			time.Sleep(provenFor)
+		}
+	})
+}
+
 func TestHowLongATestStartCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestedHosts()

@@ -1,5 +1,7 @@
 package core
 
+import "time"
+
 // Some faults, such as an expired certificate or a hook that rejects the guest, only show when QEMU starts. Planned work
 // therefore gives up a replica only for a host on which the guest has passed a test start. A guest without a replica, or
 // with a host that is failing or shutting down, never waits for one.
@@ -9,6 +11,8 @@ type TestResult struct {
 	Why     string // why the host has not proved that it can start the guest
 	Refused bool   // the start has failed; otherwise the host was unreachable or slow
 	Pending bool   // the caller has stopped waiting, and the test start may still succeed
+
+	FailingSince time.Time // when the first of the current series of unsuccessful test starts ended; zero if unknown
 }
 
 // Describe returns a clause about the host of a test start that has not succeeded.
@@ -60,13 +64,14 @@ func (d *decider) testAhead(p Protection) {
 	d.testedAhead = next != "" || !known
 }
 
-// moveToSeed continues a move whose seed is ready. The test start of the request may be hours old by now.
+// moveToSeed continues a move whose seed is ready. The test start of the request may be hours old by now. A refusal
+// can pass, as during a restart of libvirt, so it cancels the move only as late as any other problem of a seed.
 func (d *decider) moveToSeed(p Protection) decision {
 	host := p.Seed.Host
 	switch result, known := d.placement.testStart(p, host); {
 	case !known:
 		return wait("it stays protected until it has passed a test start on %s", host)
-	case result.Refused:
+	case result.Refused && !within(seedPatience, result.FailingSince, d.view.Now):
 		return propose(p, Command{Kind: SeedCancelled, Backup: host, Cause: host + " " + result.Describe()})
 	case result.Why != "":
 		return wait("it stays protected, because %s %s; hamgr keeps trying", host, result.Describe())

@@ -37,6 +37,15 @@ func tested(outcomes ...testOutcome) edit {
 	}
 }
 
+// refusedFor makes the test starts on h3 fail since this long ago.
+func refusedFor(d time.Duration) edit {
+	return func(s *situation) {
+		outcome := testRefused
+		outcome.FailingSince = s.Now.Add(-d)
+		tested(outcome)(s)
+	}
+}
+
 // decided lists the leader's commands, with "test" for a request of a test start.
 func (s situation) decided() string {
 	var list []string
@@ -92,6 +101,8 @@ func TestPlannedWorkProvesTheNextReplica(t *testing.T) {
 		"a move":         {[]edit{seeded, movingTo("h3"), tested(untested)}, "g1 test h3", ""},
 		"a proven move":  {[]edit{seeded, movingTo("h3"), tested(testPassed)}, "g1 " + string(MoveTo) + " h3", ""},
 		"a slow move":    {[]edit{seeded, movingTo("h3"), tested(testTimedOut)}, "", "h3 could not be checked: slow"},
+		"a new refusal":  {[]edit{seeded, movingTo("h3"), refusedFor(seedPatience - 1)}, "", "expired; hamgr keeps trying"},
+		"a long refusal": {[]edit{seeded, movingTo("h3"), refusedFor(seedPatience)}, "g1 " + string(SeedCancelled) + " h3", "expired"},
 		"a refused move": {[]edit{seeded, movingTo("h3"), tested(testRefused)}, "g1 " + string(SeedCancelled) + " h3", "expired"},
 
 		"the primary shuts down":     {[]edit{isLeaving("h1"), tested(testRefused)}, move, ""},
