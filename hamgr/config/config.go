@@ -64,7 +64,7 @@ type Config struct {
 
 	// Risks that need no consent for any guest on this host: clock, local-network, block-device, unencrypted, disk-locks
 	// or hooks. With unencrypted, this host also takes replicas of encrypted disks, which suits storage that has
-	// another kind of encryption than dm-crypt.
+	// another kind of encryption than dm-crypt or that of ZFS.
 	Accept []string `yaml:"accept"`
 
 	// Switches between clients and scale groups. hamgr programs them to send each flow directly to the member that

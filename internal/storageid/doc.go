@@ -8,5 +8,5 @@
 // starts no other call for the same name until it has returned. Once limits a call that writes, or that takes longer.
 //
 // mounts.go finds the mount of a path, and lists the file systems that hosts share. encryption.go finds
-// dm-crypt below a path.
+// the encryption below a path.
 package storageid

@@ -1,11 +1,13 @@
 package storageid
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -15,8 +17,8 @@ import (
 	"github.com/hamgr/hamgr/internal/asuser"
 )
 
-// Encryption says how much of an object's storage is behind dm-crypt. Other kinds of encryption, such as that of ZFS or
-// of a drive, cannot be seen.
+// Encryption says how much of an object's storage is behind dm-crypt or in an encrypted ZFS dataset. The encryption
+// of a drive, and any below a ZFS pool, cannot be seen.
 type Encryption int
 
 // The values of Encryption. A device that spans several others can be partly encrypted.
@@ -29,8 +31,11 @@ const (
 // EncryptionOf examines the storage of a file, a directory or a block device.
 func EncryptionOf(ctx context.Context, path string) (Encryption, error) {
 	return Call(ctx, path, func() (Encryption, error) {
-		device, err := deviceBelow(path)
-		if err != nil || device == "" {
+		device, dataset, err := storageBelow(path)
+		switch {
+		case dataset != "":
+			return encryptionOfDataset(dataset)
+		case err != nil || device == "":
 			return Unencrypted, err
 		}
 		return encryptionOfDevice(device)
@@ -47,18 +52,19 @@ func CheckEncrypted(ctx context.Context, dir string) error {
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("cannot tell whether %s is on dm-crypt: %w", dir, err)
+		return fmt.Errorf("cannot tell whether %s is encrypted: %w", dir, err)
 	case e != Encrypted:
-		return fmt.Errorf("%s is not on dm-crypt", dir)
+		return fmt.Errorf("%s is not on dm-crypt or encrypted ZFS", dir)
 	}
 	return nil
 }
 
-// deviceBelow returns the directory in /sys of the block device that holds a path, or "" if there is none, as on NFS.
-func deviceBelow(path string) (string, error) {
+// storageBelow returns the directory in /sys of the block device that holds a path, or else its ZFS dataset. Both are
+// empty if there is neither, as on NFS.
+func storageBelow(path string) (device, dataset string, _ error) {
 	info, err := asuser.Read(path, os.Stat)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	stat := info.Sys().(*syscall.Stat_t)
 	number := stat.Dev
@@ -67,19 +73,63 @@ func deviceBelow(path string) (string, error) {
 	}
 	dir := fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(number), unix.Minor(number))
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || stat.Mode&unix.S_IFMT == unix.S_IFBLK {
-		return dir, err
+		return dir, "", err
 	}
 
-	// Btrfs has anonymous device numbers, so only its mount names a device.
+	// Btrfs and ZFS have anonymous device numbers, so only the mount names their storage.
 	target, err := asuser.Read(path, filepath.EvalSymlinks)
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
-	table, err := ReadMounts()
-	if m := MountOf(table, target); m != nil && m.FSType == "btrfs" && m.Source != path {
-		return deviceBelow(m.Source)
+	table, err := mounts()
+	switch m := MountOf(table, target); {
+	case m != nil && m.FSType == "zfs":
+		return "", m.Source, nil
+	case m != nil && m.FSType == "btrfs" && m.Source != path:
+		return storageBelow(m.Source)
 	}
-	return "", err
+	return "", "", err
+}
+
+// Tests replace these, because they have no ZFS.
+var (
+	mounts    = ReadMounts
+	zvolLinks = "/dev/zvol"
+)
+
+// encryptionOfDataset asks ZFS about a file system or a volume. The kernel's files do not show its properties.
+func encryptionOfDataset(name string) (Encryption, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), Patience)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, "zfs", "get", "-H", "-o", "value", "encryption", name).Output()
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok {
+		err = fmt.Errorf("%w: %s", err, bytes.TrimSpace(failed.Stderr))
+	}
+	switch value := string(bytes.TrimSpace(out)); {
+	case err != nil:
+		return Unencrypted, fmt.Errorf("zfs get encryption %s: %w", name, err)
+	case value == "off":
+		return Unencrypted, nil
+	case value == "on", strings.HasPrefix(value, "aes-"):
+		return Encrypted, nil
+	default:
+		return Unencrypted, fmt.Errorf("zfs get encryption %s: unknown value %.40q", name, value)
+	}
+}
+
+// encryptionOfZvol finds the dataset of a device such as zd16 by the link that udev has made for it.
+func encryptionOfZvol(device string) (Encryption, error) {
+	var dataset string
+	_ = filepath.WalkDir(zvolLinks, func(link string, _ fs.DirEntry, _ error) error { // Other links may come and go.
+		if target, err := os.Readlink(link); err == nil && filepath.Base(target) == device {
+			dataset = strings.TrimPrefix(link, zvolLinks+"/")
+		}
+		return nil
+	})
+	if dataset == "" {
+		return Unencrypted, fmt.Errorf("the ZFS volume %s has no link in %s", device, zvolLinks)
+	}
+	return encryptionOfDataset(dataset)
 }
 
 // encryptionOfDevice follows the block device with this directory in /sys down to its drives.
@@ -90,6 +140,9 @@ func encryptionOfDevice(dir string) (Encryption, error) {
 	}
 	if _, err := os.Stat(filepath.Join(dir, "partition")); err == nil {
 		return encryptionOfDevice(filepath.Dir(dir))
+	}
+	if device := filepath.Base(dir); strings.HasPrefix(device, "zd") {
+		return encryptionOfZvol(device)
 	}
 	uuid, err := os.ReadFile(filepath.Join(dir, "dm/uuid"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

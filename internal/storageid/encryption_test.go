@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moby/sys/mountinfo"
+
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -55,7 +57,7 @@ func TestEncryptionOfStackedDevices(t *testing.T) {
 
 func TestEncryptionOfPaths(t *testing.T) {
 	const dir = "/dev/shm/no/such/directory"
-	if err := CheckEncrypted(t.Context(), dir); err == nil || err.Error() != dir+" is not on dm-crypt" {
+	if err := CheckEncrypted(t.Context(), dir); err == nil || err.Error() != dir+" is not on dm-crypt or encrypted ZFS" {
 		t.Errorf("got %v for a new directory on a tmpfs", err)
 	}
 	if _, err := EncryptionOf(t.Context(), "/dev/inactive/volume"); err == nil {
@@ -94,12 +96,63 @@ func TestDeviceBelow(t *testing.T) {
 	device := strings.TrimSpace(string(out))
 	t.Cleanup(func() { check.Must(t, exec.Command("losetup", "--detach", device).Run()) })
 
-	dir, err := deviceBelow(device)
+	dir, _, err := storageBelow(device)
 	check.Must(t, err)
 	if dir, err = filepath.EvalSymlinks(dir); err != nil || filepath.Base(dir) != filepath.Base(device) {
 		t.Errorf("got %q (%v) for %s", dir, err, device)
 	}
-	if dir, err := deviceBelow("/dev/shm"); dir != "" || err != nil {
+	if dir, _, err := storageBelow("/dev/shm"); dir != "" || err != nil {
 		t.Errorf("got %q (%v) for a tmpfs, want no device", dir, err)
+	}
+}
+
+// fakeZFS installs a zfs command that knows the datasets tank/NAME, whose property encryption has the value NAME.
+func fakeZFS(t *testing.T) {
+	const script = `#!/bin/sh
+case "$*" in
+"get -H -o value encryption tank/"*) echo "${6#tank/}" ;;
+*) echo "dataset does not exist" >&2; exit 1 ;;
+esac
+`
+	dir := t.TempDir()
+	check.Must(t, os.WriteFile(filepath.Join(dir, "zfs"), []byte(script), 0o755))
+	t.Setenv("PATH", dir)
+	t.Cleanup(func() { mounts, zvolLinks = ReadMounts, "/dev/zvol" })
+}
+
+func TestEncryptionOfZFS(t *testing.T) {
+	fakeZFS(t)
+	for dataset, c := range map[string]struct {
+		want  Encryption
+		fails string
+	}{
+		"tank/off": {}, "tank/on": {want: Encrypted}, "tank/aes-256-gcm": {want: Encrypted},
+		"tank/-": {fails: "unknown value"}, "gone/off": {fails: "dataset does not exist"},
+	} {
+		// Like ZFS, the tmpfs has an anonymous device number.
+		mounts = func() ([]*mountinfo.Info, error) {
+			return []*mountinfo.Info{{Mountpoint: "/", FSType: "zfs", Source: dataset}}, nil
+		}
+		sys := t.TempDir()
+		zvolLinks = t.TempDir()
+		link := filepath.Join(zvolLinks, dataset)
+		check.Must(t, os.Mkdir(filepath.Dir(link), 0o755))
+		check.Must(t, os.Symlink("../../zd16", link))
+		check.Must(t, os.Symlink("../../zd16p1", link+"-part1"))
+		check.Must(t, os.MkdirAll(sys+"/zd16/zd16p1/partition", 0o755))
+
+		for kind, examine := range map[string]func() (Encryption, error){
+			"file":      func() (Encryption, error) { return EncryptionOf(t.Context(), "/dev/shm") },
+			"volume":    func() (Encryption, error) { return encryptionOfDevice(sys + "/zd16") },
+			"partition": func() (Encryption, error) { return encryptionOfDevice(sys + "/zd16/zd16p1") },
+		} {
+			got, err := examine()
+			if got != c.want || (err == nil) != (c.fails == "") || err != nil && !strings.Contains(err.Error(), c.fails) {
+				t.Errorf("a %s in %s: got %d (%v), want %+v", kind, dataset, got, err, c)
+			}
+		}
+	}
+	if _, err := encryptionOfZvol("zd32"); err == nil || !strings.Contains(err.Error(), "has no link") {
+		t.Errorf("got %v for a volume without a link", err)
 	}
 }

@@ -87,7 +87,7 @@ func checkEncrypted(ctx context.Context, guest core.Order, dir string) error {
 	}
 	accept := strings.Join(append(slices.Clip(guest.Accept), core.RiskUnencrypted), ",")
 	return apiv1.Failure(apiv1.CodeRefused,
-		"pass --disks with a directory on dm-crypt; or first run hamgr protect --accept "+accept+" "+shell.Arg(guest.Domain),
+		"pass --disks with a directory on dm-crypt or encrypted ZFS; or first run hamgr protect --accept "+accept+" "+shell.Arg(guest.Domain),
 		"the data of %s must stay encrypted, but %v", guest.Domain, err)
 }
 
