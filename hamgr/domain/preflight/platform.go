@@ -3,6 +3,7 @@ package preflight
 import (
 	"context"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -11,6 +12,9 @@ type RunsOn struct {
 	QEMUVersion string `json:"qemu_version"`
 	HostCPU     string `json:"host_cpu,omitempty"`  // the result of HostCPU, if the guest uses its host's CPU model
 	GuestCPU    string `json:"guest_cpu,omitempty"` // the XML of the CPU that the guest requires, with KVM
+
+	// Blocks are the guest's RAM blocks. Only the request for a live migration has them, and not from a host at level 14.
+	Blocks []apiv1.Block `json:"blocks,omitempty"`
 }
 
 // Platform returns the RunsOn of a guest that runs on this host.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -26,6 +27,21 @@ func checkRAMBlocks(ctx context.Context, monitor *qmp.Client, guest []apiv1.Bloc
 		return nil
 	}
 	return compareBlocks(guest, here)
+}
+
+// CheckMigratedBlocks returns an error only if a live migration to the named domain is certain to fail for the size of a
+// RAM block. In all other cases, QEMU decides.
+func CheckMigratedBlocks(ctx context.Context, h *virt.Host, name string, guest []apiv1.Block) error {
+	here, _ := QueryRAMBlocks(ctx, h, name)
+	return compareCommonBlocks(guest, here)
+}
+
+// compareCommonBlocks ignores the blocks that only the guest has, because QEMU also lists those that it does not migrate.
+func compareCommonBlocks(guest []apiv1.Block, here map[string]RAMBlock) error {
+	return compareBlocks(slices.DeleteFunc(slices.Clone(guest), func(b apiv1.Block) bool {
+		_, exists := here[b.Name]
+		return !exists
+	}), here)
 }
 
 // compareBlocks applies QEMU's rule that each block must keep its size, unless it is resizable. The size of a ROM is

@@ -55,3 +55,14 @@ func TestRAMBlocksGoUncheckedOnlyIfQEMUCannotListThem(t *testing.T) {
 		})
 	}
 }
+
+func TestMigrationIsRefusedOnlyForABlockOfAnotherSize(t *testing.T) {
+	const rom = "0000:00:03.0/virtio-net-pci.rom"
+	guest := []apiv1.Block{{Name: "only-there", Size: 4096}, {Name: rom, Size: 256 << 10}}
+	for size, refused := range map[uint64]bool{256 << 10: false, 512 << 10: true} {
+		err := compareCommonBlocks(guest, map[string]RAMBlock{rom: {Size: size, MaxSize: size}})
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "512 KiB for "+rom) {
+			t.Errorf("got %v for a ROM of %d bytes, want a refusal: %t", err, size, refused)
+		}
+	}
+}

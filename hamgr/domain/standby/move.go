@@ -22,7 +22,7 @@ var ErrBootsOnly = errors.New("it can be booted there, but not migrated live")
 // PrepareMove starts a standby that is the destination of a live migration. The source QEMU sends the memory directly
 // to it, so it has no RAM files. Use Incoming, Arrived and Continue instead of Activate.
 //
-// It returns ErrBootsOnly, or the errors of Prepare.
+// It returns ErrBootsOnly, or the errors of Prepare. The caller must discard a standby that comes with an error.
 func PrepareMove(ctx context.Context, h *virt.Host, spec Spec, on preflight.RunsOn) (*Standby, error) {
 	why, err := preflight.CheckLiveMigration(ctx, h, spec.XML, on)
 	if err != nil {
@@ -33,7 +33,15 @@ func PrepareMove(ctx context.Context, h *virt.Host, spec Spec, on preflight.Runs
 	}
 
 	spec.Moves = true
-	return Prepare(ctx, h, spec)
+	s, err := Prepare(ctx, h, spec)
+	if err != nil {
+		return s, err
+	}
+	// The source QEMU would only report a broken connection.
+	if err := preflight.CheckMigratedBlocks(ctx, h, s.Name, on.Blocks); err != nil {
+		return s, fmt.Errorf("%w: %w", ErrBootsOnly, err)
+	}
+	return s, nil
 }
 
 // listenForMigration makes a started QEMU wait for a live migration on s.incoming.

@@ -208,6 +208,7 @@ func (w *diskWrites) dialDestination() (conn transport.Conn, err error) {
 	if err != nil {
 		return conn, err
 	}
+	on.Blocks = preflight.RAMBlocks(w.ctx, n.Libvirt, o.Domain)
 
 	c, err := n.Endpoint.Dial(w.ctx, transport.Move, n.Cluster.State().Nodes[o.Backup].Addr)
 	if err != nil {
