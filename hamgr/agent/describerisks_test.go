@@ -27,8 +27,11 @@ func TestGuestThatIsOffHasRisks(t *testing.T) {
 
 func TestClockRiskFollowsTheDifference(t *testing.T) {
 	for code, want := range map[string]int{guestdifferences.Clock: 1, "other": 0} {
-		if got := clockRisk([]apiv1.Difference{{Code: code}}); len(got) != want {
-			t.Errorf("%s: got %q, want %d risks", code, got, want)
+		for _, off := range []bool{false, true} {
+			got := clockRisk([]apiv1.Difference{{Code: code}}, off)
+			if len(got) != want || strings.Contains(got.String(), "it is off") != (off && want > 0) {
+				t.Errorf("%s, off: %t: got %q, want %d risks", code, off, got, want)
+			}
 		}
 	}
 }

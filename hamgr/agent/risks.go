@@ -29,7 +29,8 @@ const agentStartTime = 3 * time.Minute
 
 // describeRisks adds the risks in any mode, except those that this host's settings accept. It needs d.Differences.
 func (a *Agent) describeRisks(ctx context.Context, i virt.Info, d *apiv1.DomainInfo) {
-	risks := slices.Concat(clockRisk(d.Differences), preflight.NetworkRisk(ctx, a.node.Libvirt, i), preflight.LockRisk(i))
+	risks := slices.Concat(clockRisk(d.Differences, i.IsOff()), preflight.NetworkRisk(ctx, a.node.Libvirt, i),
+		preflight.LockRisk(i))
 	// The storage matters only to a new protection, which a paused guest cannot get. Other requests must not wait for it.
 	if _, protected := a.node.Cluster.State().Protections[i.Name]; !protected && (d.Running || i.IsOff()) {
 		var ofDisks finding.List
@@ -41,9 +42,15 @@ func (a *Agent) describeRisks(ctx context.Context, i virt.Info, d *apiv1.DomainI
 	d.AgentMayStart = agentMayStart(i.Domain, virt.ProcessAge(i.PID))
 }
 
-func clockRisk(differences []apiv1.Difference) finding.List {
+func clockRisk(differences []apiv1.Difference, off bool) finding.List {
 	if !slices.ContainsFunc(differences, func(d apiv1.Difference) bool { return d.Code == guestdifferences.Clock }) {
 		return nil
+	}
+	if off {
+		return finding.List{
+			finding.Block(core.RiskClock, "it is off and may have no guest agent, so its clock could lose seconds every minute").
+				Advise("start it first, with qemu-guest-agent installed, or use restart mode"),
+		}
 	}
 	return finding.List{
 		finding.Block(core.RiskClock, "it has no running guest agent, so its clock can lose seconds every minute").
@@ -60,7 +67,7 @@ func agentMayStart(d *libvirtxml.Domain, age time.Duration) bool {
 		})
 }
 
-// diskRisks also returns the targets of the disks that have data on dm-crypt.
+// diskRisks also returns the targets of the disks that have data on encrypted storage.
 func (a *Agent) diskRisks(ctx context.Context, i virt.Info) (encrypted []string, risks finding.List) {
 	resolved, err := image.Resolved(ctx, a.node.Libvirt, i.Domain)
 	if err != nil {
@@ -81,9 +88,7 @@ func (a *Agent) diskRisks(ctx context.Context, i virt.Info) (encrypted []string,
 			encrypted = append(encrypted, target)
 		}
 		if path != "" && !image.CanSetAside(ctx, path) {
-			risks = append(risks,
-				finding.Block(core.RiskBlockDevice, "hamgr cannot rename %s, so after a move its readers get outdated data", path).
-					Advise("put %s in a file or a logical volume", target))
+			risks = append(risks, preflight.DeviceRisk(target, path))
 		}
 	}
 	return encrypted, append(risks, a.checkDiskDirEncrypted(ctx, encrypted)...)
@@ -98,7 +103,7 @@ func unknownStorage(err error) finding.List {
 	}
 }
 
-// hasEncryptedImage reports whether a disk's image or one of its backing images is on dm-crypt.
+// hasEncryptedImage reports whether a disk's image or one of its backing images is on encrypted storage.
 func hasEncryptedImage(ctx context.Context, disk *libvirtxml.DomainDisk) (bool, error) {
 	top := &libvirtxml.DomainDiskBackingStore{Source: disk.Source, BackingStore: disk.BackingStore}
 	for layer := top; layer != nil && layer.Source != nil; layer = layer.BackingStore {
@@ -125,6 +130,6 @@ func (a *Agent) checkDiskDirEncrypted(ctx context.Context, targets []string) fin
 	}
 	return finding.List{
 		finding.Block(core.RiskUnencrypted, "the data of %s must stay encrypted, but %v", strings.Join(targets, ", "), err).
-			Advise("put disk_dir of %s on dm-crypt", a.node.Name),
+			Advise("put disk_dir of %s on dm-crypt or encrypted ZFS", a.node.Name),
 	}
 }

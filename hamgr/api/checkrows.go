@@ -34,8 +34,8 @@ func (a *admission) rows(ctx context.Context, refusal error) (rows []apiv1.Check
 	}
 
 	rows = append(rows, a.riskRows()...)
-	onlyLocal := slices.ContainsFunc(a.risks(), func(f finding.Finding) bool { return f.Code == core.RiskLocalNetwork })
-	if len(info.OwnNetworks) > 0 && !onlyLocal {
+	hasRiskRow := slices.ContainsFunc(a.risks(), func(f finding.Finding) bool { return f.Code == core.RiskLocalNetwork })
+	if len(info.OwnNetworks) > 0 && !hasRiskRow {
 		add("network", true,
 			"a failover drops connections through the libvirt network "+strings.Join(info.OwnNetworks, ", "),
 			"attach the guest to a bridge to keep them")

@@ -41,7 +41,7 @@ const (
 	CopyOffFailed    Kind = "copy-off-failed"    // the leader decides about the next attempt
 	CopyOffCancelled Kind = "copy-off-cancelled" // generation+1
 
-	// Resized records that the guest's memory size has changed, or that it has got its first disk.
+	// Resized records that the guest's memory size, its disks or its local networks have changed.
 	Resized Kind = "resized"
 	// ImagesRecorded records that a host has own images of the guest; see ownimages.go.
 	ImagesRecorded Kind = "images-recorded"

@@ -27,7 +27,7 @@ type Command struct {
 	Trigger Trigger `json:"trigger,omitzero"`
 	// Node is the node that registers in RegisterNode. The other commands about a node mostly use only its name.
 	Node       *Node       `json:"node,omitempty"`
-	Protection *Protection `json:"protection,omitempty"` // Protect; Resized uses only Memory and Disks
+	Protection *Protection `json:"protection,omitempty"` // Protect; Resized uses only the guest's size, disks or networks
 	Options    *Options    `json:"options,omitempty"`    // Change
 	Definition string      `json:"definition,omitempty"` // Protect, Change: stored in State.Definitions
 	// Certificate is the fingerprint of the newly valid certificate, for Admit and AddUser.

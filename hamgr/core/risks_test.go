@@ -57,3 +57,13 @@ func TestOnlyACopyOfDisksLeavesANamedPool(t *testing.T) {
 		}
 	}
 }
+
+func TestReportOfNetworksChangesNothingElse(t *testing.T) {
+	p := Protection{Order: Order{Memory: 1, Disks: true, OwnNetworks: "old"}}
+	for _, report := range []Protection{{OwnNetworks: "new", NetworksHost: "h1"}, {Memory: 1, Disks: true}} {
+		_, _, err := resized(nil, &p, Command{Protection: &report})
+		if err != nil || p.Memory != 1 || !p.Disks || p.OwnNetworks != "new" || p.NetworksHost != "h1" {
+			t.Errorf("got %+v (%v) after %+v", p, err, report)
+		}
+	}
+}

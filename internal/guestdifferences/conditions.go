@@ -15,11 +15,11 @@ func has(paths ...string) func(Guest) bool {
 	}
 }
 
-// lacksAgent reports whether the guest has no channel for the guest agent, or has not opened it. A guest that is off
-// gets the benefit of the doubt, because its channel has no state.
+// lacksAgent reports whether the guest has no channel for the guest agent, or has not opened it. The channel of a
+// guest that is off has no state, and proves nothing, because virt-install always adds one.
 func lacksAgent(g Guest) bool {
 	channel := g.Domain.FindElement("devices/channel/target[@name='org.qemu.guest_agent.0']")
-	return channel == nil || channel.SelectAttrValue("state", "") == "disconnected"
+	return channel == nil || channel.SelectAttrValue("state", "") != "connected"
 }
 
 func hasWritableDisk(g Guest) bool {

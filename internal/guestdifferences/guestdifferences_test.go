@@ -38,7 +38,7 @@ func TestDifferencesOfAGuest(t *testing.T) {
 	for devices, want := range map[string]string{
 		"":                            "clock",
 		agent("state='disconnected'"): "clock",
-		agent(""):                     "",
+		agent(""):                     "clock",
 		connected + "<graphics type='vnc' autoport='yes'/>":                        "display",
 		connected + "<graphics type='spice' autoport='no'/><sound/>":               "display spice sound endpoints",
 		connected + "<disk device='cdrom'/><disk device='disk'><readonly/></disk>": "",

@@ -1,7 +1,6 @@
 package preflight
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -40,32 +39,27 @@ func isHostLocal(n libvirtxml.Network) bool {
 	return n.Forward == nil || slices.Contains([]string{"", "nat", "route", "open"}, n.Forward.Mode)
 }
 
-// NetworkRisk returns the risk core.RiskLocalNetwork if the guest has interfaces, and all of them are on host-local
-// networks.
+// NetworkRisk returns the risk core.RiskLocalNetwork if any of the guest's interfaces is on a host-local network.
 func NetworkRisk(ctx context.Context, h *virt.Host, i virt.Info) finding.List {
-	onlyLocal, err := virt.Query(ctx, h, "read the networks of "+i.Name, func(c *libvirt.Connect) (bool, error) {
-		var unknown error
-		nics := guestxml.Devices(i.Domain).Interfaces
-		for _, nic := range nics {
-			networks, err := networksOf(c, nic.Source)
-			if err == nil && !slices.ContainsFunc(networks, isHostLocal) {
-				return false, nil
-			}
-			unknown = cmp.Or(unknown, err)
-		}
-		return len(nics) > 0, unknown
-	})
-	const advice = "attach the guest to a bridge that all hosts have"
-	switch {
-	case err != nil:
+	names, err := HostLocalNetworks(ctx, h, i)
+	if err != nil {
 		return finding.List{
-			finding.Block(core.RiskLocalNetwork, "cannot tell whether other hosts have its networks: %v", err).Advise(advice),
+			finding.Block(core.RiskLocalNetwork, "cannot tell whether other hosts have its networks: %v", err).Advise(useBridge),
 		}
-	case onlyLocal:
-		return finding.List{finding.Block(core.RiskLocalNetwork,
-			"all of its networks are local to its host, so its clients cannot reach it after a failover").Advise(advice)}
 	}
-	return nil
+	return LocalNetworkRisk(names)
+}
+
+const useBridge = "attach the guest to a bridge that all hosts have"
+
+// LocalNetworkRisk returns the risk of the host-local networks with these names.
+func LocalNetworkRisk(names []string) finding.List {
+	if len(names) == 0 {
+		return nil
+	}
+	return finding.List{finding.Block(core.RiskLocalNetwork,
+		"the network %s is local to its host, so its clients there cannot reach it after a failover",
+		strings.Join(names, " and ")).Advise(useBridge)}
 }
 
 // networksOf returns the libvirt networks that an interface uses, whether it names the network or only its bridge.

@@ -26,7 +26,7 @@ func TestHostLocalNetworkIsFoundByEveryName(t *testing.T) {
 	}
 }
 
-func TestNetworkRiskNeedsAllNetworksToBeLocal(t *testing.T) {
+func TestNetworkRiskNeedsOnlyOneLocalNetwork(t *testing.T) {
 	const (
 		nat     = "<interface type='network'><source network='default'/></interface>"
 		bridge  = "<interface type='bridge'><source bridge='br0'/></interface>"
@@ -34,7 +34,7 @@ func TestNetworkRiskNeedsAllNetworksToBeLocal(t *testing.T) {
 	)
 	h := hostWithNetworks(t)
 	for nics, want := range map[string]string{
-		"": "", bridge: "", nat + bridge: "", missing + bridge: "",
+		"": "", bridge: "", bridge + nat: "default is local", missing + bridge: "cannot tell",
 		nat: "local to its host", nat + nat: "local to its host", nat + missing: "cannot tell",
 	} {
 		got := NetworkRisk(t.Context(), h, virt.Info{Domain: domainFromXML(t, "<devices>"+nics+"</devices>")}).String()

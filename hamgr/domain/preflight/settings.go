@@ -93,3 +93,9 @@ func checkLibvirtSettings(dir string) (found finding.List, err error) {
 	}
 	return found, err
 }
+
+// DeviceRisk returns the risk of a disk whose image hamgr cannot set aside.
+func DeviceRisk(target, path string) finding.Finding {
+	return finding.Block(core.RiskBlockDevice, "hamgr cannot rename %s, so after a move its readers get outdated data", path).
+		Advise("put %s in a file or a logical volume", target)
+}

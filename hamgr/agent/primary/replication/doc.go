@@ -35,7 +35,7 @@
 //
 // Start with session.go, and then read checkpoints.go.
 //
-//	connecting    connect.go, foreignjob.go, prepare.go, link.go
+//	connecting    connect.go, foreignjob.go, prepare.go, additions.go, link.go
 //	initial sync  memory*.go, lastpass.go, copylimit.go, sync*.go, resynccause.go
 //	epochs        mode.go, colo.go, diskwrites.go, epochtimer.go, release.go
 //	other state   input*.go, definition.go, changes.go, firmware.go, flash.go
