@@ -14,7 +14,7 @@ func (s *Server) checkConsent(ctx context.Context, p core.Protection, to string,
 	if q.Now || q.Consent == nil {
 		return nil
 	}
-	plans, err := s.predict(ctx, apiv1.Work{Move: p.Domain, To: to, NoSeed: q.NoSeed}, true)
+	plans, err := s.predict(ctx, apiv1.Work{Move: p.Domain, To: to, NoSeed: q.NoSeed, Allowed: *q.Consent}, true)
 	if err != nil {
 		return err
 	}

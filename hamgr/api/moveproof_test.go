@@ -2,12 +2,14 @@ package api
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -95,9 +97,31 @@ func TestOnlyAHandoverWithANextReplicaIsProved(t *testing.T) {
 		w := testedWorld(t, core.Buffer, "h3", "h4")
 		plans := []core.GuestPlan{{Domain: "web1", To: "h2", Backup: "h1"}}
 		change(&plans[0])
-		w.nodes["h1"].server.proveAfterHandovers(t.Context(), w.agreed, plans, false)
+		check.Must(t, w.nodes["h1"].server.proveAfterHandovers(t.Context(), w.agreed, plans, false))
 		if got := plans[0].NoReplica; (got != "") != (name == "") {
 			t.Errorf("%q: got the warning %q, want one only for the unchanged plan", name, got)
 		}
 	}
+}
+
+func TestMoveWaitsForASlowTestStart(t *testing.T) {
+	w := testedWorld(t, core.Buffer)
+	s, results := w.nodes["h1"].server, make(chan error)
+	defer close(results)
+	w.nodes["h4"].agent.backup = errNoBridge
+	onTestStart(w, "h3", func() error { return <-results })
+	move := func(accepted core.Harm) error {
+		return s.checkConsent(t.Context(), w.agreed.Protections["web1"], "h2", apiv1.FailoverRequest{Consent: &core.Consent{All: accepted}})
+	}
+
+	if err := move(core.Harm{}); apiv1.DetailOf(err) != apiv1.DetailBusy {
+		t.Errorf("got %v during the test start, want a request to repeat", err)
+	}
+	if got := w.plan(t, apiv1.Work{Move: "web1"})[0]; got.NoReplica != "" {
+		t.Errorf("got %+v during the test start, want an ordinary plan", got)
+	}
+	check.Must(t, move(core.Harm{NoReplica: true}))
+
+	check.Send(t, results, hosts.Refused(errors.New("a larger ROM")), "the end of the test start")
+	wantError(t, move(core.Harm{}), apiv1.CodeRefused, 1, "web1 stays on h1", "a larger ROM")
 }

@@ -88,7 +88,11 @@ func (s *Server) predict(ctx context.Context, q apiv1.Work, reuseProofs bool) ([
 	s.preview(ctx, w, func(p core.Protection) string { return others[p.Domain] })
 
 	if q.Drain == "" {
-		s.proveAfterHandovers(ctx, st, plans, reuseProofs)
+		// A request that does not accept the loss of the replica waits for the result. A mere plan does not.
+		busy := s.proveAfterHandovers(ctx, st, plans, reuseProofs)
+		if busy != nil && reuseProofs && !q.Allowed.For(q.Move).NoReplica {
+			return nil, busy
+		}
 	}
 	for i := range plans {
 		if !plans[i].Off {

@@ -173,8 +173,9 @@ func (s *Server) whyNoNextReplica(ctx context.Context, p core.Protection, mode c
 
 // proveAfterHandovers corrects the plans of moves to backup hosts, if the guest would get no new replica afterwards. Neither
 // of its hosts can test-start it, so the others are tested, as in whyNoNextReplica. Only their refusals count, because the
-// move does not need them. In restart mode, the move itself begins by starting a QEMU.
-func (s *Server) proveAfterHandovers(ctx context.Context, st core.State, plans []core.GuestPlan, reuseProofs bool) {
+// move does not need them. In restart mode, the move itself begins by starting a QEMU. The error is that of
+// busyTesting, and means that the plans may lack a correction.
+func (s *Server) proveAfterHandovers(ctx context.Context, st core.State, plans []core.GuestPlan, reuseProofs bool) (busy error) {
 	ctx, cancel := context.WithTimeout(ctx, handoverTestTime)
 	defer cancel()
 	for i := range plans {
@@ -185,12 +186,18 @@ func (s *Server) proveAfterHandovers(ctx context.Context, st core.State, plans [
 		q := s.inquiryAbout(st, p)
 		q.reuseProofs, q.verdicts[question{p.Domain, p.Backup}] = reuseProofs, hasReplica
 		backup, why, _ := q.chooseBackup(ctx, p, nil)
-		for _, result := range q.tests {
-			if backup == "" && result.Refused {
+		if backup != "" {
+			continue
+		}
+		busy = cmp.Or(busy, q.busyTesting())
+		leader := s.Candidates.WithTests(core.View{Now: time.Now()}, st.Nodes)
+		for key, result := range q.tests {
+			if result.Refused || leader.LastTest(p, key.host).Refused { // The repetition of a slow refusal never ends in time.
 				plan.Backup, plan.Copies, plan.NoReplica = "", nil, "it passes a test start on no other host: "+why
 			}
 		}
 	}
+	return busy
 }
 
 // withoutReplica returns the state and the guest as they would be after it has given up its replica for one in a mode.

@@ -106,7 +106,7 @@ func TestLateHandoversAreNotCalculated(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	s.proveAfterHandovers(ctx, w.agreed, []core.GuestPlan{{Domain: "web1", To: "h2", Backup: "h1"}}, false)
+	_ = s.proveAfterHandovers(ctx, w.agreed, []core.GuestPlan{{Domain: "web1", To: "h2", Backup: "h1"}}, false)
 }
 
 func TestSlowTestStartDelaysTheEndOfRestartMode(t *testing.T) {
