@@ -4673,6 +4673,8 @@ components:
           type: boolean
         needs_reboot:
           type: string
+        networks_host:
+          type: string
         newest_disks:
           type: string
         not_started:
@@ -5919,6 +5921,8 @@ components:
           type: boolean
         needs_reboot:
           type: string
+        networks_host:
+          type: string
         newest_disks:
           type: string
         not_started:
@@ -6178,6 +6182,8 @@ components:
         moving:
           type: boolean
         needs_reboot:
+          type: string
+        networks_host:
           type: string
         newest_disks:
           type: string
@@ -8270,6 +8276,8 @@ components:
         moving:
           type: boolean
         needs_reboot:
+          type: string
+        networks_host:
           type: string
         newest_disks:
           type: string

@@ -216,7 +216,7 @@
   do: |
     touch $dir/balanced
     told=$(answer hamgr status $domain -o yaml) || return 1
-    { echo "$told" | sed '/^    prefer:/d; s/ {}$//'; echo "    prefer: $(hostname)"; } | hamgr apply - && hamgr balance --timeout 1m $domain
+    { echo "$told" | sed '/^    prefer:/d; s/ {}$//'; echo "    prefer: $(hostname)"; } | hamgr apply - && hamgr balance --yes --timeout 1m $domain
   undo: rm $dir/balanced
   seen: test -e $dir/balanced
 
@@ -227,7 +227,7 @@
   limit: {primary: planned-move, backup: backup-fails}
   lasts: [500ms, 3s]
   ends: [replica]
-  do: touch $dir/drained && { hamgr drain --timeout 12s || true; } # a slow drain is cancelled
+  do: touch $dir/drained && { hamgr drain --yes --timeout 12s || true; } # a slow drain is cancelled
   undo: hamgr undrain; rm $dir/drained
   seen: test -e $dir/drained
 

@@ -30,7 +30,7 @@ func (p *guestLab) drains(ctx context.Context) error {
 			return err
 		}
 		from := time.Now()
-		if text, err := p.Hamgr(ctx, "h1", "drain", g.Primary); err != nil {
+		if text, err := p.Hamgr(ctx, "h1", "drain", g.Primary, "--yes"); err != nil {
 			return fmt.Errorf("%w: %s", err, text)
 		}
 		to := time.Now()

@@ -57,7 +57,7 @@ func (w *world) shareHosts(t *testing.T) (backupHost string) {
 	second, err := w.guests[1].now()
 	must(t, err)
 	if second.Primary != first.Primary {
-		hamgr("move", "g2")
+		hamgr("move", "g2", "--yes")
 	}
 	hamgr("status", "--wait")
 	hamgr("undrain", "h3")

@@ -34,7 +34,7 @@ func (w *world) switchToReplica(ctx context.Context, g *guest) error {
 		return err
 	}
 	for {
-		text, _ := w.Hamgr(ctx, w.awake(), "move", g.Name) // the trace shows whether the guest has moved
+		text, _ := w.Hamgr(ctx, w.awake(), "move", g.Name, "--yes") // the trace shows whether the guest has moved
 		if now, err := g.now(); err == nil && now.Primary != before.Primary {
 			return nil
 		}

@@ -164,7 +164,7 @@ func (w *world) revive(ctx context.Context, g *guest, f *fate, from time.Time, s
 	}
 	if errors.Is(err, errLost) && g.records != nil { // The function well reports any other problem.
 		f.Revived = true
-		text, err := w.Tell(over, w.awake(), "failover", g.Name)
+		text, err := w.Tell(over, w.awake(), "failover", g.Name, "--yes")
 		if strings.Contains(text, "start --lose-newer-writes "+g.Name) {
 			f.offered = w.offeredUntil(over, g)
 			text, err = w.Tell(over, w.awake(), "start", "--lose-newer-writes", g.Name)

@@ -67,7 +67,7 @@ func (c *cluster) evacuate(ctx context.Context, host string) error {
 		return err
 	}
 	allowAnyOrder(competing)
-	if err := errors.Join(c.sh(ctx, host, "hamgr drain %s", host), c.settleWithoutHost(ctx)); err != nil {
+	if err := errors.Join(c.sh(ctx, host, "hamgr drain %s --yes", host), c.settleWithoutHost(ctx)); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(c.guests, func(g *guest) bool { return g.backup == host }) {

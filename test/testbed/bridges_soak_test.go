@@ -16,7 +16,7 @@ func TestBlockedPorts(t *testing.T) {
 	p := protectedNow(t, b)
 	sendAsContainer(t, b, p.Primary)
 	onHost(t, b, p.Backup, setReplicaPort+"0")
-	said, err := b.Hamgr(t.Context(), "h1", "move", "g1")
+	said, err := b.Hamgr(t.Context(), "h1", "move", "g1", "--yes")
 	if t.Log(said); err == nil || !strings.Contains(said, "g1 stays on h1: it would be unreachable on "+p.Backup) {
 		t.Fatalf("got %v, want a failed move", err)
 	}
@@ -28,7 +28,7 @@ func TestBlockedPorts(t *testing.T) {
 
 	spanningTree(t, b, 1500)
 	onHost(t, b, p.Backup, "ip link set $(ls /sys/class/net/br0/brif | grep ^hs) nomaster") // as after a restart of the network
-	t.Log(order(t, b, "h1", "drain", "h1", "--wait=false"))
+	t.Log(order(t, b, "h1", "drain", "h1", "--wait=false", "--yes"))
 	runsOn(t, b, p.Backup)
 	wantForwarding(t, b, p.Backup)
 	waitAnswers(t, c, 20)

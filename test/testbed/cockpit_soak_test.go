@@ -60,7 +60,7 @@ func TestCockpit(t *testing.T) {
 	waitAnswers(t, c, 20)
 
 	began, to := time.Now(), thirdHost(protectedNow(t, b))
-	t.Log(order(t, b, to, "move", "g1", to))
+	t.Log(order(t, b, to, "move", "g1", to, "--yes"))
 	wantForwarding(t, b, to)
 	t.Logf("the move took %v", time.Since(began))
 	page.awaitText("(?i)shut off|paused|does not exist")

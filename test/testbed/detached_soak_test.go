@@ -29,7 +29,7 @@ func TestDetachedDiskSurvivesDrains(t *testing.T) {
 	sum := saidOn(t, b, "h2", "sha256sum "+file)
 
 	for _, host := range []string{"h2", "h1", "h3", "h2"} {
-		order(t, b, "h3", "drain", host)
+		order(t, b, "h3", "drain", host, "--yes")
 		protectedNow(t, b)
 		awaitOn(t, b, host, "! ls "+replicaDisks+"/g1.*/*/sda.*")
 		order(t, b, "h3", "undrain", host)

@@ -88,7 +88,7 @@ func TestLeasesSurvive(t *testing.T) {
 	join(5)
 	join(6)
 	p = protected(p.Generation)
-	order(t, b, p.Primary, "failover", "dhcp")
+	order(t, b, p.Primary, "failover", "dhcp", "--yes")
 	p = protected(p.Generation)
 	renew()
 	join(7)

@@ -90,7 +90,7 @@ func TestNoKeyIsLost(t *testing.T) {
 		typeLetters()
 	}
 	go func() {
-		_, err := b.Tell(t.Context(), "h3", "move", "g1")
+		_, err := b.Tell(t.Context(), "h3", "move", "g1", "--yes")
 		moved <- err
 	}()
 	for len(moved) == 0 {

@@ -31,7 +31,7 @@ func TestCPUsAndQueues(t *testing.T) {
 			must(t, b.Start(t.Context(), "h1", g))
 			c := protect(t, b)
 			p := protectedNow(t, b)
-			tell(t, b, p.Backup, "failover", "g1")
+			tell(t, b, p.Backup, "failover", "g1", "--yes")
 			p = protectedAfter(t, b, p.Generation)
 			waitAnswers(t, c, 20)
 			kill(t, b, p.Primary, qemuG1)

@@ -94,7 +94,7 @@ func rebootsAndMoves(t *testing.T, b *Bed) {
 	now := protectedNow(t, b)
 	saidOn(t, b, now.Primary, "virsh -q reset g1")
 	answers()
-	saidOn(t, b, now.Primary, "hamgr failover g1")
+	saidOn(t, b, now.Primary, "hamgr failover g1 --yes")
 	now = protectedAfter(t, b, now.Generation)
 	answers()
 	kill(t, b, now.Primary, qemuG1)

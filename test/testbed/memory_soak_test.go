@@ -115,7 +115,7 @@ func TestMemoryBlocks(t *testing.T) {
 	}
 
 	t.Log("a planned move and a power-off")
-	tell(t, b, p.Backup, "failover", "g1")
+	tell(t, b, p.Backup, "failover", "g1", "--yes")
 	p = protectedAfter(t, b, p.Generation)
 	checkMemory(t, b)
 	powerOff(t, b, p.Primary)

@@ -30,7 +30,7 @@ func TestMoveInModeRestart(t *testing.T) {
 	for range 3 {
 		r.tell(t)
 		p, from := protectedNow(t, b), time.Now()
-		order(t, b, b.awake(t), "failover", "g1")
+		order(t, b, b.awake(t), "failover", "g1", "--yes")
 		r.tell(t)
 		waitAnswers(t, c, 20)
 		t.Logf("%s -> %s, longest gap %.0f ms", p.Primary, p.Backup, ms(LongestGap(c.Samples(), from, time.Now())))
@@ -45,7 +45,7 @@ func TestMoveInModeRestart(t *testing.T) {
 	}
 	p := protectedNow(t, b)
 	onHost(t, b, p.Primary, "virsh -q suspend g1")
-	order(t, b, b.awake(t), "failover", "g1")
+	order(t, b, b.awake(t), "failover", "g1", "--yes")
 	await(t, b, "g1 suspended on "+p.Backup, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == p.Backup && g.Phase == core.Solo && g.Suspended
 	})
@@ -60,7 +60,7 @@ func TestMoveInModeRestart(t *testing.T) {
 	onHost(t, b, p.Primary, `virsh qemu-monitor-command g1 '{"execute":"object-add","arguments":{"qom-type":"memory-backend-ram","id":"peer","size":4096,"share":true}}'
 virsh qemu-monitor-command g1 '{"execute":"device_add","arguments":{"driver":"ivshmem-plain","memdev":"peer","master":"off"}}'`)
 	r.tell(t)
-	order(t, b, b.awake(t), "failover", "g1")
+	order(t, b, b.awake(t), "failover", "g1", "--yes")
 	r.tell(t)
 	r.check(t)
 	events, err := b.Hamgr(t.Context(), b.awake(t), "events", "g1")
@@ -108,7 +108,7 @@ func TestMoveFailures(t *testing.T) {
 		moved := make(chan string, 1)
 		asked := b.awake(t)
 		go func() {
-			text, err := b.Hamgr(t.Context(), asked, "failover", "g1")
+			text, err := b.Hamgr(t.Context(), asked, "failover", "g1", "--yes")
 			moved <- fmt.Sprint(text, err)
 		}()
 		wait := time.Duration(random.IntN(4000)) * time.Millisecond

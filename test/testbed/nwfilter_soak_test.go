@@ -180,7 +180,7 @@ func TestSilentGuestsBehindFilters(t *testing.T) {
 		must(t, b.WaitPing(t.Context(), addressOf(g)))
 	}
 	allProtected(2)
-	order(t, b, "h3", "move", "snooped")
+	order(t, b, "h3", "move", "snooped", "--yes")
 	onHost(t, b, "client", fmt.Sprint("ping -c1 -i0.1 -w", limit.Seconds(), " 10.78.0.113"))
 }
 

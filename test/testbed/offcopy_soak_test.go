@@ -77,7 +77,7 @@ func TestHostWithAStoppedGuestIsRetired(t *testing.T) {
 	must(t, b.Start(t.Context(), "h1", other))
 	tell(t, b, "h1", "protect", "g2", "--mode", "restart")
 
-	t.Log(tell(t, b, "h2", "drain", "h1"))
+	t.Log(tell(t, b, "h2", "drain", "h1", "--yes"))
 	onHost(t, b, "h1", `[ -z "$(virsh list --name)" ]`)
 	awaitSecondCopy(t, b, p.Spare.Node, "h2", "h3")
 	powerOff(t, b, "h1")

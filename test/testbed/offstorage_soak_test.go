@@ -78,7 +78,7 @@ func TestStoppedGuestOnTwoHosts(t *testing.T) {
 	p := endedWhole(t, b)
 
 	for _, way := range [][2]string{{"h1", "h2"}, {"h2", "h1"}} {
-		t.Log(tell(t, b, "h1", "drain", way[0]))
+		t.Log(tell(t, b, "h1", "drain", way[0], "--yes"))
 		tell(t, b, "h1", "undrain", way[0])
 		awaitSecondCopy(t, b, way[1], way[0])
 	}

@@ -72,7 +72,7 @@ func runsFrom(path string) string {
 func moveTo(t *testing.T, b *Bed, host string) apiv1.ProtectionStatus {
 	t.Helper()
 	before := protectedNow(t, b)
-	tell(t, b, "h3", "move", "g1", host)
+	tell(t, b, "h3", "move", "g1", host, "--yes")
 	return protectedAfter(t, b, before.Generation)
 }
 
@@ -191,7 +191,7 @@ func (c ownImageCase) run(t *testing.T) {
 
 	for _, host := range b.hosts {
 		step("reboot " + host)
-		tell(t, b, host, "drain", host)
+		tell(t, b, host, "drain", host, "--yes")
 		protectedNow(t, b)
 		onHost(t, b, host, "sync")
 		powerOff(t, b, host)
@@ -200,7 +200,7 @@ func (c ownImageCase) run(t *testing.T) {
 		protectedNow(t, b)
 	}
 	step("balance")
-	tell(t, b, "h3", "balance")
+	tell(t, b, "h3", "balance", "--yes")
 	awaitOwnImage(t, b, c.path)
 	r.more(t, 10)
 	r.check(t)

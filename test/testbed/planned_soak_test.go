@@ -29,7 +29,7 @@ func thirdHost(p apiv1.ProtectionStatus) string {
 // startDrain drains a host, and returns while the guest's seed is unfinished.
 func startDrain(t *testing.T, b *Bed, host string) {
 	t.Helper()
-	onHost(t, b, host, "hamgr drain --timeout 1s "+host+"; true")
+	onHost(t, b, host, "hamgr drain --yes --timeout 1s "+host+"; true")
 	awaitGuest(t, b, "a seed in progress", func(g apiv1.ProtectionStatus) bool {
 		return g.Stats != nil && g.Stats.Seed != nil && g.Stats.Seed.Percent > 0 && !g.Seed.Ready
 	})
@@ -86,7 +86,7 @@ func TestPlannedWorkSeedsTheDisks(t *testing.T) {
 			p := protectedNow(t, b)
 			for _, role := range []string{"backup host", "primary"} {
 				host := map[string]string{"backup host": p.Backup, "primary": p.Primary}[role]
-				t.Log(tell(t, b, "h3", "drain", host))
+				t.Log(tell(t, b, "h3", "drain", host, "--yes"))
 				after := wantResync(t, b, p.Generation, thirdHost(p), "bitmap")
 				t.Logf("drain of the %s: %v without a replica", role, exposure(t, b, p, after))
 				tell(t, b, "h3", "undrain", host)
@@ -113,7 +113,7 @@ func TestExposureIgnoresDiskSize(t *testing.T) {
 	must(t, err)
 	drain := func() time.Duration {
 		p := protectedNow(t, b)
-		tell(t, b, "h1", "drain", p.Backup)
+		tell(t, b, "h1", "drain", p.Backup, "--yes")
 		tell(t, b, "h1", "undrain", p.Backup)
 		after := protectedAfter(t, b, p.Generation)
 		d := exposure(t, b, p, after)

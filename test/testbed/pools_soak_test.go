@@ -84,7 +84,7 @@ func testDisksStayInTheirPools(t *testing.T, b *Bed) {
 	wantText(t, "hamgr protect", said, "vda is a raw file in /srv/ssd/g1.hamgr on h2, so it leaves the qcow2 format")
 	for range 2 {
 		write("before a move")
-		order(t, b, "h3", "move", "g1")
+		order(t, b, "h3", "move", "g1", "--yes")
 		wantMounts(t, b, inPools)
 	}
 	crashGuest(t, b, protectedNow(t, b))
@@ -209,7 +209,7 @@ func TestStaleShareWarns(t *testing.T) {
 	tell(t, b, "h1", "protect", "g1")
 	r := b.startRecorder(t)
 	wantStale(false)
-	order(t, b, "h3", "move", "g1")
+	order(t, b, "h3", "move", "g1", "--yes")
 	wantStale(true)
 
 	t.Log("The guest returns to the share.")

@@ -246,7 +246,7 @@ func TestGuestThatCannotResumeKeepsItsLastCopy(t *testing.T) {
 	t.Log("A move returns the guest with its memory.")
 	before, pid := protectedNow(t, b), qemu(t, b, "h1")
 	onHost(t, b, "h2", lock)
-	if said, err := b.Hamgr(t.Context(), "h3", "move", "g1"); err == nil {
+	if said, err := b.Hamgr(t.Context(), "h3", "move", "g1", "--yes"); err == nil {
 		t.Errorf("the move has succeeded: %s", said)
 	}
 	onHost(t, b, "h2", unlockImages)

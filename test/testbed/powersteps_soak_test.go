@@ -42,7 +42,7 @@ func TestPowerCutAfterEachTakeoverStep(t *testing.T) {
 	must(t, b.Start(t.Context(), "h1", g))
 	tell(t, b, "h1", "protect", "g1", "--backup", "h2")
 	first := protectedNow(t, b)
-	order(t, b, "h3", "failover", "g1")
+	order(t, b, "h3", "failover", "g1", "--yes")
 	protectedAfter(t, b, first.Generation)
 
 	for _, kind := range []string{"failover", "move"} {
@@ -63,7 +63,7 @@ func cutPowerDuringTakeover(t *testing.T, b *Bed, planned bool, step takeoverSte
 	alive := []string{p.Backup, thirdHost(p)}
 	if planned {
 		alive = append(alive, p.Primary)
-		onHost(t, b, thirdHost(p), "setsid hamgr failover g1 </dev/null >/dev/null 2>&1 &")
+		onHost(t, b, thirdHost(p), "setsid hamgr failover g1 --yes </dev/null >/dev/null 2>&1 &")
 	} else {
 		powerOff(t, b, p.Primary)
 	}

@@ -178,7 +178,7 @@ func TestRecipesChangeAGuest(t *testing.T) {
 	wantCards("web1", "h3", 2)
 	onHost(t, b, "h3", "virsh domblklist web1 | grep -F "+disk+" && [ $(head -c3 "+disk+") = QFI ]")
 	awaitOn(t, b, "h2", "hamgr disks | grep -E '^web1 +h1 +set-aside .* yes '")
-	tell(t, b, "h2", "balance")
+	tell(t, b, "h2", "balance", "--yes")
 	wantProtected("web1", "h3")
 	onHost(t, b, "h2", "hamgr disks --usage | grep -E '^h3 +web1 +image +[0-9]+ MiB +"+disk+"'")
 }

@@ -102,7 +102,7 @@ func TestReplacedDiskTakesReplicasAgain(t *testing.T) {
 		t.Log(tell(t, b, "h3", "disks", "g1"))
 	}
 
-	order(t, b, "h3", "move", "g1")
+	order(t, b, "h3", "move", "g1", "--yes")
 	wantMounts(t, b, pool)
 	r.check(t)
 }

@@ -138,7 +138,7 @@ func TestReprotectAfterMove(t *testing.T) {
 func leave(t *testing.T, b *Bed, from, to string) {
 	t.Helper()
 	onHost(t, b, from, "rm -f "+DataDir+"/handovers/*")
-	tell(t, b, "h3", "drain", from)
+	tell(t, b, "h3", "drain", from, "--yes")
 	runsAlone(t, b, to)
 	awaitOn(t, b, from, "ls "+DataDir+"/handovers/????????-????-????-????-????????????")
 }

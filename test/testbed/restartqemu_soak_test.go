@@ -26,7 +26,7 @@ func TestRestartWithOldQEMU(t *testing.T) {
 			for range 10 {
 				r.tell(t)
 			}
-			if text, err := b.Hamgr(t.Context(), b.awake(t), "failover", "g1"); err != nil {
+			if text, err := b.Hamgr(t.Context(), b.awake(t), "failover", "g1", "--yes"); err != nil {
 				t.Error(text, err)
 			}
 			if events, err := b.Hamgr(t.Context(), b.awake(t), "events", "g1"); !strings.Contains(events, "moved with its memory") {

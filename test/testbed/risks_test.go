@@ -49,3 +49,28 @@ echo "<network><name>own</name><bridge name='virbr9' stp='off'/></network>" | vi
 	defer r.script("h3", "kill $(cat /tmp/waiting.pid)")
 	awaitOn(t, b, "h3", "grep -q 'Waiting for the guest agent of inside' /tmp/waiting")
 }
+
+// TestLargerROMNeedsConsent enlarges the network card's ROM under a running guest, as a package update can.
+func TestLargerROMNeedsConsent(t *testing.T) {
+	b := use(t)
+	b.endGuest(t)
+	g := b.g1(128)
+	g.Disks = []image.Disk{{}} // for restart mode
+	must(t, b.Start(t.Context(), "h1", g))
+	tell(t, b, "h3", "protect", "g1", "--mode", "restart")
+	r := refusals{t, b, "h3"}
+	const rom = "$(readlink -f /usr/share/qemu/efi-virtio.rom)"
+	for _, host := range b.hosts {
+		r.script(host, "cp "+rom+" /tmp/larger.rom && truncate -s 900K /tmp/larger.rom && mount --bind /tmp/larger.rom "+rom)
+		defer r.script(host, "umount "+rom)
+	}
+
+	pid := qemu(t, b, "h1")
+	if said := r.script("h3", "! hamgr move g1 2>&1"); !strings.Contains(said, "virtio-net-pci.rom") {
+		t.Errorf("got %q, want a refusal that names the ROM", said)
+	}
+	if now := qemu(t, b, "h1"); now != pid {
+		t.Errorf("got g1 as process %q, want %q", now, pid)
+	}
+	b.endGuest(t)
+}

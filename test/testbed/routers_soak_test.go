@@ -69,7 +69,7 @@ func TestRouterPairKeepsItsAddresses(t *testing.T) {
 			r := startRouters(t, mode)
 			move := func() {
 				before := protectedNow(t, r.Bed)
-				order(t, r.Bed, before.Primary, "move", "g1", "h2")
+				order(t, r.Bed, before.Primary, "move", "g1", "h2", "--yes")
 				protectedAfter(t, r.Bed, before.Generation)
 			}
 			r.check(t, "a move of the master", 0, move)
@@ -125,7 +125,7 @@ func (r routers) failToMove(t *testing.T) {
 	t.Helper()
 	before := protectedNow(t, r.Bed)
 	cannotRestore(t, r.Bed, before)
-	if said, err := r.Hamgr(t.Context(), before.Primary, "failover", "g1"); err == nil {
+	if said, err := r.Hamgr(t.Context(), before.Primary, "failover", "g1", "--yes"); err == nil {
 		t.Fatalf("got %q, want a failed move", said)
 	}
 	protectedAfter(t, r.Bed, before.Generation)

@@ -202,7 +202,7 @@ func (s *Scenario) comesBack(ctx context.Context) error {
 	}
 	other := st.Protections[0].Backup
 	s.Say("hamgr drain " + other)
-	if text, err := s.Tell(ctx, "h1", "drain", other); err != nil {
+	if text, err := s.Tell(ctx, "h1", "drain", other, "--yes"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
 	usesH1 := driver.Where("with h1", func(g apiv1.ProtectionStatus) bool { return g.Backup == "h1" || g.Primary == "h1" })

@@ -36,7 +36,7 @@ func TestStateDiskDies(t *testing.T) {
 		if text, err := b.Hamgr(t.Context(), p.Backup, "status", "--check"); err == nil {
 			t.Errorf("got the status %q, want a problem", text)
 		}
-		tell(t, b, p.Primary, "drain", p.Primary)
+		tell(t, b, p.Primary, "drain", p.Primary, "--yes")
 		waitAnswers(t, c, 20)
 		verdict(t, c)
 		records.check(t)

@@ -51,7 +51,7 @@ printf '#!/bin/sh\n: state="waiting"\n%s\n' '`+script+`' >qemu && chmod +x qemu 
 			tell(t, b, "h1", "undrain", p.Backup)
 
 			setHook(reject) // A host that shuts down does not wait, so the next one refuses the session itself.
-			tell(t, b, "h1", "drain", "--until-restart", third)
+			tell(t, b, "h1", "drain", "--until-restart", third, "--yes")
 			awaitOn(t, b, "h1", "hamgr status 2>&1 | grep -q '"+reason+"'")
 		})
 	}

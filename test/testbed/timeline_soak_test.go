@@ -111,7 +111,7 @@ func (o *outage) awaitDivergence(t *testing.T) string {
 // keep chooses a copy, and waits until the guest is protected there.
 func (o *outage) keep(t *testing.T, host string) {
 	t.Helper()
-	t.Log(order(t, o.Bed, o.others[0], "disks", "g1", "--keep", host))
+	t.Log(order(t, o.Bed, o.others[0], "disks", "g1", "--keep", host, "--yes"))
 	await(t, o.Bed, "g1 protected on "+host, func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Phase == core.Protected && g.Primary == host && len(g.Diverged) == 0
 	})

@@ -45,7 +45,7 @@ func TestUEFIRestarted(t *testing.T) {
 			p = protectedAfter(t, b, p.Generation)
 			step("protected again: %s -> %s", p.Primary, p.Backup)
 		} else {
-			order(t, b, b.awake(t), "failover", "u1")
+			order(t, b, b.awake(t), "failover", "u1", "--yes")
 			p = protectedAfter(t, b, p.Generation)
 			step("moved, and protected: %s -> %s", p.Primary, p.Backup)
 			if got := g.secret(); got != "secret number 00" {

@@ -16,10 +16,15 @@ func WithYesFlag(c *cobra.Command) *cobra.Command {
 	return c
 }
 
+// Yes reports whether --yes was given.
+func Yes(cmd *cobra.Command) bool {
+	yes, _ := cmd.Flags().GetBool("yes")
+	return yes
+}
+
 // Interactive reports whether the command should prompt: it runs on a terminal, and --yes was not given.
 func Interactive(cmd *cobra.Command) bool {
-	yes, _ := cmd.Flags().GetBool("yes")
-	return !yes && IsTerminal(cmd.InOrStdin()) && IsTerminal(cmd.ErrOrStderr())
+	return !Yes(cmd) && IsTerminal(cmd.InOrStdin()) && IsTerminal(cmd.ErrOrStderr())
 }
 
 // Confirm prompts before a command loses data or interrupts guests, and returns an error if the user declines. Without
@@ -48,7 +53,7 @@ func Confirm(cmd *cobra.Command, format string, args ...any) error {
 // ConfirmOrYes is like Confirm, but for actions that could harm a guest. Without a terminal and without --yes, it does
 // not proceed, but returns the prompt as an error, with the given advice.
 func ConfirmOrYes(cmd *cobra.Command, advice, format string, args ...any) error {
-	if yes, _ := cmd.Flags().GetBool("yes"); yes || Interactive(cmd) {
+	if Yes(cmd) || Interactive(cmd) {
 		return Confirm(cmd, format, args...)
 	}
 	return apiv1.Failure(apiv1.CodeRefused, advice, format, args...)

@@ -36,7 +36,7 @@ func TestAskedOnce(t *testing.T) {
 			apiv1.FirstCopy{State: apiv1.CopyDone, Guest: guest(core.Protected, 3, "h1"), AsOf: "4"},
 		}, "web1 is protected: h1 -> h2\n", "web1: the copy to h2 failed: its tmpfs is full\n", []string{"protect", "web1"}},
 		{"GET /v1/protections/web1", []any{apiv1.Guest{ProtectionStatus: guest(core.Recovering, 2, "h2"), AsOf: "1"}, apiv1.Guest{ProtectionStatus: guest(core.Solo, 2, "h2"), AsOf: "2"}},
-			"web1 runs on h2 (generation 2)\n", "", []string{"failover", "web1"}},
+			"web1 runs on h2 (generation 2)\n", "", []string{"failover", "web1", "--yes"}},
 		{"GET /v1/protections/web1", []any{apiv1.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}}, "web1 is now in checkpoint mode\n", "", []string{"mode", "web1", "checkpoint"}},
 		{"GET /v1/protections/web1", []any{apiv1.Guest{ProtectionStatus: guest(core.Protected, 1, "h1"), AsOf: "1"}, apiv1.Guest{ProtectionStatus: guest(core.Solo, 2, "h1"), AsOf: "2"}},
 			"web1 runs without a replica until", "", []string{"solo", "web1"}},

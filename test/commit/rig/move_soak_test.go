@@ -14,7 +14,7 @@ func TestMove(t *testing.T) {
 	for range 3 {
 		p, err := r.well(t.Context(), l, 0, some)
 		if err == nil {
-			_, err = r.Hamgr(t.Context(), "h3", "failover", "g1")
+			_, err = r.Hamgr(t.Context(), "h3", "failover", "g1", "--yes")
 		}
 		if err == nil {
 			_, err = r.well(t.Context(), l, p.Generation, many)

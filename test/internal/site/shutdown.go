@@ -49,7 +49,7 @@ func (s *Site) ShutDown(ctx context.Context) (result Shutdown, err error) {
 
 // drain runs the command of hamgr.service. It must empty the host, or find that no other host can take the guests.
 func (s *Site) drain(ctx context.Context, host string) error {
-	_, err := s.Hamgr(ctx, host, "drain", "--until-restart", "--timeout", "4m")
+	_, err := s.Hamgr(ctx, host, "drain", "--until-restart", "--yes", "--timeout", "4m")
 	if err != nil && strings.Contains(err.Error(), "no other host is available") {
 		return nil
 	}

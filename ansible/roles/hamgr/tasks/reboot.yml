@@ -109,7 +109,7 @@
 
         - name: Let the host return to service after its reboot
           ansible.builtin.shell: >-
-            hamgr undrain {{ hamgr_here | quote }} && hamgr drain --until-restart --timeout {{ hamgr_patience | int }}s
+            hamgr undrain {{ hamgr_here | quote }} && hamgr drain --until-restart --yes --timeout {{ hamgr_patience | int }}s
           changed_when: true
           when: not hamgr_reboot_solo | bool
 

@@ -32,7 +32,7 @@
       when: not hamgr_upgraded | bool or hamgr_need_restart | intersect(hamgr_directories) | length > 0
       block:
         - name: Drain the host
-          ansible.builtin.command: hamgr drain --until-restart
+          ansible.builtin.command: hamgr drain --until-restart --yes
           changed_when: true
       rescue:
         - name: Undrain the host

@@ -30,7 +30,13 @@ func (a *app) keepCopy(cmd *cobra.Command, guest, host string) error {
 	hosts := append([]string{before.Primary}, before.Diverged...)
 	others := strings.Join(slices.DeleteFunc(slices.Clone(hosts), func(h string) bool { return h == host }), " and ")
 	if len(before.Diverged) > 0 && slices.Contains(hosts, host) {
-		if err := command.Confirm(cmd, "%s", keepWarning(before.Protection, host, others)); err != nil {
+		warning := keepWarning(before.Protection, host, others)
+		if host != before.Primary && before.Phase != core.Off && before.Phase != core.Lost { // The guest is rebooted.
+			err = command.ConfirmOrYes(cmd, "pass --yes to accept that", "%s", warning)
+		} else {
+			err = command.Confirm(cmd, "%s", warning)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -12,4 +13,24 @@ func TestKeepSaysHowToBootALostGuest(t *testing.T) {
 	n.Answers["GET /v1/status"] = []any{lost}
 	n.Answers["POST /v1/protections/web1/keep"] = []any{lost.Protections[0].Protection}
 	n.Want(t, 0, "start web1", "", "disks", "web1", "--keep", "h1")
+}
+
+func TestKeepPowersOffARunningCopyOnlyWithYes(t *testing.T) {
+	for _, c := range []struct {
+		phase core.Phase
+		line  string
+		sent  bool
+	}{
+		{core.Solo, "--keep h2", false}, {core.Solo, "--keep h2 --yes", true}, {core.Solo, "--keep h1", true},
+		{core.Off, "--keep h2", true}, {core.Lost, "--keep h2", true},
+	} {
+		n, s := newNode(t), commandtest.ThreeHosts(c.phase, "h1", "")
+		s.Protections[0].Diverged = []string{"h2"}
+		n.Answers["GET /v1/status"] = []any{s}
+		n.Answers["POST /v1/protections/web1/keep"] = []any{s.Protections[0].Protection}
+		code, _, errOut := n.Hamgr(t, strings.Fields("disks web1 "+c.line)...)
+		if (n.Count("POST") > 0) != c.sent || (code == 0) != c.sent {
+			t.Errorf("%+v: got exit code %d and %q after %q", c, code, errOut, n.Asked)
+		}
+	}
 }

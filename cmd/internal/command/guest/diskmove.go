@@ -23,12 +23,13 @@ func MergeOverlays(ctx context.Context, a *command.App, guest string) error {
 	if err != nil || !slices.ContainsFunc(g.Disks, apiv1.DiskFile.IsOverOwnImage) {
 		return err
 	}
-	_, err = (&app{a}).moveDisksSolo(ctx, guest, apiv1.DiskMoveRequest{Merge: true})
+	_, err = (&app{a}).moveDisksSolo(ctx, guest, apiv1.DiskMoveRequest{Merge: true}, false)
 	return err
 }
 
-// moveDisksSolo is moveDisks, but suspends the replication of a protected guest meanwhile.
-func (a *app) moveDisksSolo(ctx context.Context, guest string, q apiv1.DiskMoveRequest) (m apiv1.DiskMove, err error) {
+// moveDisksSolo is moveDisks, but suspends the replication of a protected guest meanwhile. For checkFirst, see
+// soloJob.
+func (a *app) moveDisksSolo(ctx context.Context, guest string, q apiv1.DiskMoveRequest, checkFirst bool) (m apiv1.DiskMove, err error) {
 	p, err := a.GuestStatus(ctx, guest)
 	if err != nil { // The guest's host refuses the move if it is protected after all.
 		return a.moveDisks(ctx, guest, q)
@@ -37,6 +38,7 @@ func (a *app) moveDisksSolo(ctx context.Context, guest string, q apiv1.DiskMoveR
 		return m, err
 	}
 	job := soloJob{app: a, guest: guest, period: 2 * time.Minute, timeout: command.SyncTimeout}
+	job.checkFirst, job.forcedByYes = checkFirst, true
 	err = job.during(ctx, p.Protection, func() (err error) {
 		m, err = a.moveDisks(ctx, guest, q)
 		return err

@@ -59,7 +59,7 @@ images on other hosts, which stay until you delete them.`,
 				return a.keepCopy(cmd, args[0], keepHost)
 			}
 			if move != (apiv1.DiskMoveRequest{}) {
-				m, err := a.moveDisksSolo(cmd.Context(), args[0], move)
+				m, err := a.moveDisksSolo(cmd.Context(), args[0], move, !command.Yes(cmd))
 				if err != nil {
 					return err
 				}

@@ -12,7 +12,7 @@ import (
 )
 
 func (a *app) grow() *cobra.Command {
-	job := soloJob{app: a, period: 2 * time.Minute}
+	job := soloJob{app: a, period: 2 * time.Minute, forcedByYes: true}
 	c := &cobra.Command{
 		Use: "grow <guest> <disk> <size>", Args: cobra.ExactArgs(3),
 		Short: "Enlarge a disk of a guest, wherever it is",
@@ -28,7 +28,7 @@ overlays on shared storage. A stopped guest stays off, and has one current copy 
 			if err != nil {
 				return err
 			}
-			job.guest, q.Disk = args[0], args[1]
+			job.guest, q.Disk, job.checkFirst = args[0], args[1], !command.Yes(cmd)
 			g, err := job.grow(cmd, q)
 			if err != nil {
 				return err

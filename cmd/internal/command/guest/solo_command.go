@@ -25,6 +25,7 @@ type soloJob struct {
 	period, timeout     time.Duration
 	ignoreOutdatedDisks bool
 	checkFirst          bool // keep the replica if the guest could not get a new one
+	forcedByYes         bool // the command has no --force, and --yes turns checkFirst off
 	replicaIsResult     bool // the command prints no other JSON document
 	leavesEarly         bool // the caller waits for the new replica itself
 
@@ -122,6 +123,10 @@ func (j *soloJob) renewIfDue(ctx context.Context, p core.Protection) error {
 		j.ownEnd, j.renewedAt, j.checkFirst = changed.Alone, began, false
 	} else if j.checkFirst && apiv1.AsError(err).Code == apiv1.CodeRefused {
 		j.renewedAt = time.Time{} // There is no period to end.
+		if j.forcedByYes {
+			return apiv1.Failure(apiv1.CodeRefused, "fix that first, or pass --yes to give up the replica anyway", "%s",
+				apiv1.AsError(err).Message)
+		}
 	}
 	return err
 }

@@ -30,7 +30,8 @@ func (a *app) balance() *cobra.Command {
 protected, the target of its last hamgr move, or its --prefer option. Drains and failovers do not change it.
 
 A guest stays if that host cannot run it. If a move fails, the command continues and exits with an error. It stops early
-only if a guest is left without a replica.`,
+only if a guest is left without a replica. Without a terminal, a plan that reboots a guest or leaves it without a replica
+needs --yes.`,
 		Example: `  hamgr balance --dry-run
   hamgr balance web1`,
 		ValidArgsFunction: a.CompleteOneProtected,
@@ -50,9 +51,7 @@ only if a guest is left without a replica.`,
 				return a.Finish(out, 0)
 			}
 
-			questions := allowance{}.questions(out.Plan, core.Harm{Reboot: true, NoReplica: true})
-			err = confirmHarm(cmd, out.Plan, questions,
-				"Each guest is unprotected while its memory is copied, before and after its move.")
+			err = allowance{}.confirm(cmd, out.Plan, "Each guest is unprotected while its memory is copied, before and after its move.")
 			if err != nil {
 				return err
 			}

@@ -9,16 +9,28 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// A request for a drain or a move carries the harm that the user has accepted: what the printed plan has announced, and
-// what the --allow flags name. A guest that would suffer more waits. Without a plan, only the flags accept any harm.
+// A request for a drain or a move carries the harm that the user has accepted: what the --allow flags name, and what
+// the printed plan has announced, if the user has confirmed that or passed --yes. A guest that would suffer more waits.
+// Without a plan, only the flags accept any harm.
 
 // allowance is the harm that the user accepts with flags.
 type allowance struct {
 	reboot, noReplica []string // the guests
 	only              bool     // the plan accepts nothing
+	flags             flagStyle
 }
 
+// flagStyle says which --allow flags a command has.
+type flagStyle int
+
+const (
+	noFlags      flagStyle = iota
+	flagsOfMove            // they have no value
+	flagsOfDrain           // they name a guest
+)
+
 func (o *allowance) addFlags(a *app, c *cobra.Command) {
+	o.flags = flagsOfDrain
 	f := c.Flags()
 	f.StringArrayVar(&o.reboot, "allow-reboot", nil, "reboot this `guest` if it cannot be migrated live; repeatable")
 	f.StringArrayVar(&o.noReplica, "allow-no-replica", nil,

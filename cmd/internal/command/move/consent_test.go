@@ -69,23 +69,31 @@ func TestRequestsCarryTheAcceptedHarm(t *testing.T) {
 		printed string
 	}{
 		{"drain h1", harmlessPlan, sync, "web1 will move to h2"},
-		{"drain h1", rebootPlan, reboot, "will be rebooted"},
-		{"drain h1", noReplicaPlan, noReplica, "without a replica"},
-		{"drain h1", stayingPlan, reboot, "once it can leave, it will be rebooted (VMDK)"},
+		{"drain h1 --yes", rebootPlan, reboot, "will be rebooted"},
+		{"drain h1 --yes", noReplicaPlan, noReplica, "without a replica"},
+		{"drain h1 --yes", stayingPlan, reboot, "once it can leave, it will be rebooted (VMDK)"},
 		{"drain h1", failedPlan, sync, "cannot predict the effects: it took too long"},
 		{"drain h1 --allow-reboot web1 --allow-no-replica web1", harmlessPlan, all, ""},
 		{"drain h1 --only-allowed", rebootPlan, sync, ""},
-		{"drain h1 --until-restart", rebootPlan, nil, ""},
+		{"drain h1 --allow-no-replica=web1", noReplicaPlan, noReplica, ""},
+		{"drain h1 --until-restart", harmlessPlan, nil, ""},
+		{"drain h1 --until-restart --yes", rebootPlan, nil, ""},
+		{"drain h1 --until-restart --yes", failedPlan, nil, "cannot predict"},
 		{"drain h1 --until-restart --only-allowed", rebootPlan, sync, ""},
 		{"drain h1 --until-restart --allow-no-replica web1", harmlessPlan, noReplica, ""},
 		{"move web1", harmlessPlan, sync, "web1 will move to h2"},
-		{"move web1", rebootPlan, reboot, ""},
+		{"move web1 --yes", rebootPlan, reboot, ""},
+		{"move web1 --allow-reboot", rebootPlan, reboot, ""},
+		{"move web1 --allow-no-replica", noReplicaPlan, noReplica, ""},
 		{"move web1", stayingPlan, sync, ""},
 		{"move web1", failedPlan, sync, "cannot predict"},
 		{"move web1 --allow-reboot", failedPlan, reboot, ""},
 		{"move web1 --allow-no-replica", harmlessPlan, noReplica, ""},
 		{"balance", harmlessPlan, sync, ""},
-		{"balance", rebootPlan, reboot, ""},
+		{"balance --yes", rebootPlan, reboot, ""},
+		{"failover web1", harmlessPlan, sync, "web1 will move to h2"},
+		{"failover web1 --yes", rebootPlan, nil, ""},
+		{"failover web1 --now --yes", rebootPlan, nil, ""},
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			n := newNode(t)
@@ -136,7 +144,7 @@ func TestQuestionsOnATerminal(t *testing.T) {
 		question string
 	}{
 		{"drain h1", harmlessPlan, ""},
-		{"drain h1", noReplicaPlan, ""},
+		{"drain h1", noReplicaPlan, "web1 will have no replica."},
 		{"drain h1", failedPlan, ""},
 		{"drain h1", rebootPlan, "web1 will be rebooted."},
 		{"drain h1", stayingPlan, "web1 will be rebooted."},
@@ -144,7 +152,8 @@ func TestQuestionsOnATerminal(t *testing.T) {
 		{"drain h1 --only-allowed", rebootPlan, ""},
 		{"move web1", noReplicaPlan, "web1 will have no replica."},
 		{"move web1", rebootPlan, "web1 will be rebooted."},
-		{"balance", rebootPlan, "web1 will be rebooted."},
+		{"failover web1", rebootPlan, "web1 will be rebooted."},
+		{"balance", rebootPlan, "web1 will be rebooted. Each guest is unprotected while its memory is copied, before and after its move."},
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			code, shown := declineOnATerminal(t, c.line, c.plan)
@@ -194,13 +203,58 @@ func TestConsentListsOnlyGuestsWithMoreHarm(t *testing.T) {
 	}
 }
 
-func TestQuestionsNameOnlyTheAskedHarm(t *testing.T) {
-	plans := []core.GuestPlan{{Domain: "web1", Reboot: "VMDK", NoReplica: "no host"}, {Domain: "harmless"}}
-	for asked, want := range map[core.Harm]string{
-		{}: "", {Reboot: true}: "web1 will be rebooted.", {NoReplica: true}: "web1 will have no replica.",
+func TestScriptsNeedAFlagBeforeHarm(t *testing.T) {
+	both := []core.GuestPlan{{Domain: "web1", From: "h1", To: "h2", Reboot: "VMDK", NoReplica: "no host"}}
+	for _, c := range []struct {
+		line   string
+		plan   any
+		advice string
+	}{
+		{"move web1", both, "pass --allow-reboot --allow-no-replica or --yes"},
+		{"move web1 --allow-reboot", both, "pass --allow-no-replica or --yes"},
+		{"move web1 --allow-no-replica", both, "pass --allow-reboot or --yes"},
+		{"drain h1", rebootPlan, "pass --allow-reboot=web1 or --yes"},
+		{"drain h1", noReplicaPlan, "pass --allow-no-replica=web1 or --yes"},
+		{"drain h1 --until-restart", rebootPlan, "pass --allow-reboot=web1 or --yes"},
+		{"drain h1 --until-restart", failedPlan, "pass --yes to accept any effects"},
+		{"balance", rebootPlan, "pass --yes to accept that"},
+		{"balance", noReplicaPlan, "pass --yes to accept that"},
+		{"failover web1", noReplicaPlan, "pass --yes to accept that"},
+		{"failover web1 --now", harmlessPlan, "pass --yes to accept that"},
 	} {
-		if got := strings.Join(allowance{}.questions(plans, asked), " "); got != want {
-			t.Errorf("%+v: got %q, want %q", asked, got, want)
+		n := newNode(t)
+		answerWork(n, c.plan)
+		code, _, errOut := n.Hamgr(t, strings.Fields(c.line)...)
+		if code != 1 || !strings.Contains(errOut, c.advice) || n.Count("POST") > n.Count("POST /v1/plan") {
+			t.Errorf("%s: got exit code %d and %q after %q, want a refusal with %q", c.line, code, errOut, n.Asked, c.advice)
+		}
+	}
+}
+
+func TestFailoverAcceptsNoHarmIfTheStatusIsUnknown(t *testing.T) {
+	n := newNode(t)
+	answerWork(n, rebootPlan)
+	n.Answers["GET /v1/status"] = []any{failedPlan}
+	if n.Hamgr(t, "failover", "web1"); !reflect.DeepEqual(sentHarm(t, n), &core.Harm{Sync: true}) {
+		t.Errorf("got the requests %q, want one that accepts only a sync", n.Asked)
+	}
+}
+
+func TestFailoverNeedsNoFlagUnlessItHarmsARunningGuest(t *testing.T) {
+	for name, c := range map[string]struct {
+		line string
+		edit func(*apiv1.ProtectionStatus)
+	}{
+		"lost":           {"failover web1", func(p *apiv1.ProtectionStatus) { p.Phase = core.Lost }},
+		"down":           {"failover web1 --now", func(p *apiv1.ProtectionStatus) { p.Waiting = "the reboot delay" }},
+		"in buffer mode": {"failover web1 --now", func(p *apiv1.ProtectionStatus) { p.Mode = core.Buffer }},
+	} {
+		n := newNode(t)
+		answerWork(n, rebootPlan)
+		guest := commandtest.LargeGuest(func(p *apiv1.ProtectionStatus) { p.Mode = core.ModeRestart; c.edit(p) })
+		n.Answers["GET /v1/status"] = []any{guest}
+		if code, _, errOut := n.Hamgr(t, strings.Fields(c.line)...); code != 0 || sentHarm(t, n) != nil {
+			t.Errorf("%s: got exit code %d and %q after %q, want a request without limits", name, code, errOut, n.Asked)
 		}
 	}
 }
@@ -236,7 +290,7 @@ func TestReplicaLeavesItsPoolOnlyWithConsent(t *testing.T) {
 	plan[0].Breaks = []core.BrokenRule{{Option: core.PoolRule, Effect: "the pool vault is missing"}}
 	for line, proceeds := range map[string]bool{
 		"drain h1": false, "move web1": false, "balance": false,
-		"drain h1 --yes": true, "move web1 --yes": true, "drain h1 --until-restart": true,
+		"drain h1 --yes": true, "move web1 --yes": true, "drain h1 --until-restart --yes": true,
 	} {
 		n := newNode(t)
 		answerWork(n, plan)

@@ -1,7 +1,6 @@
 package move
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -9,40 +8,56 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
-// questions returns a sentence for each harm of the asked kinds that the plans add to the flags.
-func (o allowance) questions(plans []core.GuestPlan, asked core.Harm) (list []string) {
+// questions returns a sentence for each harm that the plans add to the flags, and the flags that would accept them all.
+func (o allowance) questions(plans []core.GuestPlan) (list, flags []string) {
 	if o.only {
-		return nil
+		return nil, nil
 	}
 	allowed := o.consent()
 	for _, p := range plans {
-		harm := p.Harm().Beyond(allowed.For(p.Domain))
-		if harm.Reboot && asked.Reboot {
-			list = append(list, p.Domain+" will be rebooted.")
+		harm, guest := p.Harm().Beyond(allowed.For(p.Domain)), "="+shell.Quote(p.Domain)
+		if o.flags == flagsOfMove {
+			guest = ""
 		}
-		if harm.NoReplica && asked.NoReplica {
-			list = append(list, p.Domain+" will have no replica.")
+		if harm.Reboot {
+			list, flags = append(list, p.Domain+" will be rebooted."), append(flags, "--allow-reboot"+guest)
+		}
+		if harm.NoReplica {
+			list, flags = append(list, p.Domain+" will have no replica."), append(flags, "--allow-no-replica"+guest)
 		}
 	}
-	return list
+	return list, flags
 }
 
-// confirmHarm asks the questions on a terminal. If there are none, it asks the other one, unless that is empty. Without
-// a terminal, a replica that would leave its pool needs --yes, because its data cannot be taken back from the other storage.
-func confirmHarm(cmd *cobra.Command, plans []core.GuestPlan, questions []string, otherwise string) error {
-	if leaving := leavingPools(plans); len(leaving) > 0 {
+// confirm asks about the harm of the plans that the flags do not accept, which needs a terminal or --yes. So does a replica
+// that would leave its pool, because its data cannot be taken back from the other storage. The other question, if there is
+// one, is asked too, but does not stop a script.
+func (o allowance) confirm(cmd *cobra.Command, plans []core.GuestPlan, other string) error {
+	questions, flags := o.questions(plans)
+	advice := "pass --yes to accept that"
+	if o.flags != noFlags {
+		advice = "to accept that, pass " + strings.Join(flags, " ") + " or --yes"
+	}
+	leaving := leavingPools(plans)
+	harms := len(questions)+len(leaving) > 0
+	if other != "" {
+		questions = append(questions, other)
+	}
+	if len(leaving) > 0 {
 		questions = append(questions, "The data of "+strings.Join(leaving, ", ")+" will leave its storage pool.")
-		return command.ConfirmOrYes(cmd, "provide that pool on the new backup host, or pass --yes to use its disk_dir",
-			"%s", strings.Join(questions, " "))
+		advice = "provide that pool on the new backup host, or pass --yes to use its disk_dir"
 	}
 
-	question := cmp.Or(strings.Join(questions, " "), otherwise)
-	if question == "" {
-		return nil
+	switch text := strings.Join(questions, " "); {
+	case harms:
+		return command.ConfirmOrYes(cmd, advice, "%s", text)
+	case other != "":
+		return command.Confirm(cmd, "%s", text)
 	}
-	return command.Confirm(cmd, "%s", question)
+	return nil
 }
 
 // leavingPools returns the guests whose new replica would be outside their storage pool.

@@ -52,20 +52,20 @@ until hamgr undrain. Unprotected guests are only listed. Each guest stays protec
 and lacks a replica only while its memory is copied. With only two hosts, guests run without a replica.
 Stopped guests move too, without being started. The guests' own images and snapshots stay on the host.
 
-The command first prints its plan, and asks on a terminal before rebooting a guest in restart mode that cannot be
-migrated. A guest that would need an unannounced reboot or loss of its replica waits until you repeat the command with
-an --allow flag.
+The command first prints its plan, and asks before a guest is rebooted or left without a replica. Without a terminal,
+these need their --allow flag or --yes. A guest that would need an unannounced reboot or loss of its replica waits until
+you repeat the command with that flag.
 
 The command waits until the host is empty and the guests are protected again, even while a seed fails or no host is
 suitable. If you interrupt it, the drain continues; hamgr undrain cancels it.
 
-The hamgr service uses --until-restart when the host shuts down. Without a terminal, such a drain is not limited to its
-plan, unless you pass --only-allowed or an --allow flag.`,
+The hamgr service uses --until-restart --yes when the host shuts down. Unless it asks on a terminal, or you pass
+--only-allowed or an --allow flag, a drain with --until-restart is not limited to its plan once it has begun.`,
 		Example: `  hamgr drain h1 --dry-run
   hamgr drain h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			// A drain during shutdown runs unattended. It needs no confirmation, because the guests must leave anyway.
+			// A drain during shutdown runs unattended. It is not limited, because the guests must leave anyway.
 			unattended := q.UntilRestart && !dryRun && !command.Interactive(cmd) && !allowed.isSet()
 			requesting := cmd.Context()
 			if unattended { // The guests cannot shut down while this command waits for a daemon that hangs.
@@ -85,7 +85,7 @@ plan, unless you pass --only-allowed or an --allow flag.`,
 				Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, KeepStopped: q.KeepStopped,
 				Allowed: allowed.consent(),
 			}
-			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
+			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended && command.Yes(cmd))
 			if !unattended {
 				r.Consent = allowed.consentTo(r.Plan)
 			}

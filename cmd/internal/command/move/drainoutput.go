@@ -12,7 +12,6 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
-	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // printDrainPlan is the dry run of a drain. It fails without a plan.
@@ -26,21 +25,21 @@ func (a *app) printDrainPlan(ctx context.Context, r drainResult, noPlan error) e
 	return a.Print(r, func(w io.Writer) { showDrainPlan(w, r) })
 }
 
-// confirmDrain prints the plan. On a terminal, it asks before a reboot, and before it drains a host that was not named.
+// confirmDrain prints the plan. It asks before any harm, and on a terminal before it drains a host that was not named.
 func (a *app) confirmDrain(cmd *cobra.Command, r drainResult, allowed allowance, noPlan error) error {
 	showPlans(a.ErrOut, r.Plan)
+	if noPlan != nil && r.Consent == nil && !command.Yes(cmd) { // The leader would not limit this drain either.
+		return apiv1.Failure(apiv1.AsError(noPlan).Code, "try again, or pass --yes to accept any effects", "%v", noPlan)
+	}
 	if noPlan != nil {
 		a.Warnf("%v", noPlan)
 	}
 
-	if r.Consent == nil { // The host is shutting down, and nobody can answer.
-		return nil
-	}
-	otherwise := ""
+	other := ""
 	if cmd.Flags().NArg() == 0 {
-		otherwise = "All protected guests and replicas will be moved off " + r.Node + "."
+		other = "All protected guests and replicas will be moved off " + r.Node + "."
 	}
-	return confirmHarm(cmd, r.Plan, allowed.questions(r.Plan, core.Harm{Reboot: true}), otherwise)
+	return allowed.confirm(cmd, r.Plan, other)
 }
 
 func showDrained(w io.Writer, r drainResult, q apiv1.DrainRequest) {

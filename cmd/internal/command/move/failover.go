@@ -5,6 +5,7 @@ import (
 
 	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // This file implements hamgr failover. The commands move and start send the same request, and share the code that waits
@@ -18,13 +19,34 @@ func (a *app) failover() *cobra.Command {
 		Long: `Fail a guest over to its backup host. You rarely need this, because hamgr does it when a host fails. Use
 --now if the guest's host is not responding. For a lost guest, this is the same as hamgr start.
 
-Without --now, this is hamgr move without a plan or a question, even if the guest is rebooted or left without a replica.
-It also lifts the limits of a move that is waiting for your consent.`,
+Without --now, this is hamgr move --keep-home. With --yes, it has no plan, and proceeds even if the guest is rebooted or
+left without a replica. That also lifts the limits of a move that is waiting for your consent.
+
+In restart mode, --now reboots the guest, which needs a terminal or --yes.`,
 		Example: "  hamgr failover web1 --now",
-		PreRunE: func(cmd *cobra.Command, args []string) error { return a.confirmLoss(cmd, args[0], q) },
+		PreRunE: func(cmd *cobra.Command, args []string) error { return a.confirmFailover(cmd, args[0], &q) },
 	})
 	c.Flags().BoolVar(&q.Now, "now", false, "resume from the last checkpoint without waiting for the current host")
 	return c
+}
+
+// confirmFailover asks before hamgr failover harms a running guest. It limits a handover to what the user has accepted.
+func (a *app) confirmFailover(cmd *cobra.Command, guest string, q *apiv1.FailoverRequest) error {
+	if command.Yes(cmd) {
+		return nil
+	}
+	p, err := a.GuestStatus(cmd.Context(), guest)
+	switch {
+	case err != nil: // The request reports that error. If it gets through, it accepts no harm.
+		q.Consent = allowance{}.consentTo(nil)
+	case p.Phase != core.Protected || p.Waiting != "": // It is down, or the leader refuses the request.
+	case !q.Now:
+		q.Consent, err = a.confirmMove(cmd, apiv1.Work{Move: guest}, core.Harm{}, noFlags)
+		return err
+	case p.Mode == core.ModeRestart:
+		return command.ConfirmOrYes(cmd, "pass --yes to accept that", "%s will be rebooted without a shutdown.", guest)
+	}
+	return a.confirmLoss(cmd, guest, *q)
 }
 
 // confirmLoss prompts if the request makes the guest lose writes or recent work.

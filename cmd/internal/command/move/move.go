@@ -27,8 +27,8 @@ func (a *app) move() *cobra.Command {
 hamgr first copies (seeds) the disks while the guest stays protected. It lacks a replica only while its memory is
 copied. In restart mode, a guest that QEMU cannot migrate is rebooted. A stopped guest moves without being started.
 
-The command first prints its plan, and asks on a terminal before a reboot or a loss of the replica. If either becomes
-necessary unannounced, the guest stays where it is, unless you pass an --allow flag.
+The command first prints its plan, and asks before a reboot or a loss of the replica. Without a terminal, these need
+their --allow flag or --yes. If either becomes necessary unannounced, the guest stays, unless you pass that flag.
 
 The destination becomes the guest's preferred host. Its own images and snapshots stay behind, and the command lists
 them. To bring the disks along, run hamgr disks --move afterwards.`,
@@ -53,7 +53,7 @@ them. To bring the disks along, run hamgr disks --move afterwards.`,
 		if dryRun {
 			return a.printMovePlan(cmd.Context(), work, left)
 		}
-		if q.Consent, err = a.confirmMove(cmd, work, allowed); err != nil {
+		if q.Consent, err = a.confirmMove(cmd, work, allowed, flagsOfMove); err != nil {
 			return err
 		}
 		if p.Phase == core.Off {

@@ -31,8 +31,8 @@ func (a *app) printMovePlan(ctx context.Context, w apiv1.Work, left []apiv1.Left
 }
 
 // confirmMove prints the plan of a move, asks about any harm beyond allowed, and returns the user's consent.
-func (a *app) confirmMove(cmd *cobra.Command, w apiv1.Work, allowed core.Harm) (*core.Consent, error) {
-	var flags allowance
+func (a *app) confirmMove(cmd *cobra.Command, w apiv1.Work, allowed core.Harm, style flagStyle) (*core.Consent, error) {
+	flags := allowance{flags: style}
 	if allowed.Reboot {
 		flags.reboot = []string{w.Move}
 	}
@@ -48,6 +48,5 @@ func (a *app) confirmMove(cmd *cobra.Command, w apiv1.Work, allowed core.Harm) (
 		a.Warnf("%v", noPlan)
 	}
 
-	questions := flags.questions(plans, core.Harm{Reboot: true, NoReplica: true})
-	return flags.consentTo(plans), confirmHarm(cmd, plans, questions, "")
+	return flags.consentTo(plans), flags.confirm(cmd, plans, "")
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -103,15 +102,9 @@ func (a Steps) PlanVisit(ctx context.Context, v *Visit) error {
 	return nil
 }
 
-// Confirm asks the question, unless that is empty, together with any about the move. A reboot or the loss of the replica
-// needs a terminal or --yes, because nobody expects them from the other command.
+// Confirm asks the question, unless that is empty, together with any about the move.
 func (v Visit) Confirm(cmd *cobra.Command, question string) error {
-	harm := allowance{}.questions(v.plans, core.Harm{Reboot: true, NoReplica: true})
-	questions := slices.Concat(harm, strings.Fields(question))
-	if len(harm) == 0 || len(leavingPools(v.plans)) > 0 {
-		return confirmHarm(cmd, v.plans, questions, "")
-	}
-	return command.ConfirmOrYes(cmd, "pass --yes to accept that", "%s", strings.Join(questions, " "))
+	return allowance{}.confirm(cmd, v.plans, question)
 }
 
 // Visit carries out the planned move, and waits until the guest is off or protected there.
