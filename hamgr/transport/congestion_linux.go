@@ -30,7 +30,7 @@ type congestion struct {
 	mu       sync.Mutex
 	replaced string        // the host's congestion control; empty if the connection has that for good
 	least    time.Duration // the shortest round trip that justifies BBR
-	yielded  bool          // the connection has the host's congestion control until its round trip is short again
+	yielded  time.Duration // the round trip at which it last got the host's congestion control; 0 while it has BBR
 }
 
 func (e *Endpoint) chooseControl(w *wide) {
@@ -78,15 +78,15 @@ func (c *congestion) follow(conn net.Conn, shortest, current time.Duration) (yie
 	case c.replaced == "":
 	case shortest < c.least: // The handshake has waited in a queue, and the peer is near.
 		restore(conn, c.replaced)
-		c.replaced, c.yielded = "", false
-	case !c.yielded && current > starving:
+		c.replaced, c.yielded = "", 0
+	case current > max(starving, c.yielded*3/2): // CUBIC ends its slow start when the round trip grows, even at 16 packets.
 		restore(conn, c.replaced)
-		c.yielded = true
-	case c.yielded && current < starving/2:
+		c.yielded = current
+	case c.yielded > 0 && current < starving/2:
 		_ = sockets.SetCongestionControl(conn, lossTolerantControl)
-		c.yielded = false
+		c.yielded = 0
 	}
-	return c.yielded
+	return c.yielded > 0
 }
 
 // restore replaces BBR, and lets the connection begin with slow start. It would otherwise inherit BBR's small threshold,

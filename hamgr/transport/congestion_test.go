@@ -109,6 +109,20 @@ func TestConnectionYieldsWhileItsRoundTripIsLong(t *testing.T) {
 	}
 }
 
+func TestSlowStartIsRepeatedWhenTheRoundTripGrowsAgain(t *testing.T) {
+	const ms = time.Millisecond
+	tolerate(t, "reno")
+	conn, _ := bulkPair(t, nodes(t, 2), Checkpoint)
+	startWith(t, conn, "cubic")
+	for current, want := range map[time.Duration]string{90 * ms: "reno", 90*ms + 1: "cubic"} {
+		startWith(t, conn, "reno") // Only a repetition replaces it.
+		state := congestion{replaced: "cubic", yielded: 60 * ms}
+		if yielded := state.follow(conn, 10*ms, current); !yielded || sockets.CongestionControl(conn) != want {
+			t.Errorf("%v: got %s and yielded = %t, want %s", current, sockets.CongestionControl(conn), yielded, want)
+		}
+	}
+}
+
 func TestNearPeerGetsSlowStartBack(t *testing.T) {
 	const noThreshold = 1<<31 - 1 // TCP_INFINITE_SSTHRESH in Linux
 	conn, peer := bulkPair(t, nodes(t, 2), Checkpoint)
