@@ -25,7 +25,7 @@ func TestPlannedWorkKeepsTheReplicaIfNoQEMUStarts(t *testing.T) {
 			setHook := func(script string) {
 				for _, host := range b.hosts {
 					onHost(t, b, host, `mkdir -p /etc/libvirt/hooks && cd /etc/libvirt/hooks &&
-printf '#!/bin/sh\n: state="waiting"\n%s\n' '`+script+`' >qemu && chmod +x qemu && `+reloadHooks)
+printf '#!/bin/sh\n: state="waiting" "started"\n%s\n' '`+script+`' >qemu && chmod +x qemu && `+reloadHooks)
 				}
 			}
 			const reject = `[ "$2" != prepare ] || { echo ` + reason + ` >&2; exit 1; }`
@@ -55,4 +55,35 @@ printf '#!/bin/sh\n: state="waiting"\n%s\n' '`+script+`' >qemu && chmod +x qemu 
 			awaitOn(t, b, "h1", "hamgr status 2>&1 | grep -q '"+reason+"'")
 		})
 	}
+}
+
+// TestTestStartOfAGuestWithFirmwareAndAHook test-starts a guest with UEFI and a TPM, which must leave no state behind.
+// Then only a hook that goes by the guest's name provides the directory for its console.
+func TestTestStartOfAGuestWithFirmwareAndAHook(t *testing.T) {
+	const (
+		disk    = "/var/lib/libvirt/images/u1.img"
+		noState = `! find /var/lib/libvirt/swtpm /var/lib/libvirt/qemu/nvram -mindepth 1 2>/dev/null | grep .`
+		hook    = `mkdir -p /etc/libvirt/hooks && cd /etc/libvirt/hooks &&
+printf '#!/bin/sh\n[ "$1 $2" != "u1 prepare" ] || mkdir -p /srv/consoles\n' >qemu && chmod +x qemu && ` + reloadHooks
+	)
+	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Debian: true, Config: slowHosts}, 3)
+	for _, host := range b.hosts {
+		onHost(t, b, host, "mkdir -p /srv/consoles")
+	}
+	onHost(t, b, "h1", "truncate -s 16M "+disk+" && virt-install --osinfo debian13 --name u1 --memory 256 --vcpus 1 --import "+
+		"--boot uefi --disk "+disk+",format=raw --network bridge=br0 --tpm emulator --noautoconsole "+
+		"--serial file,path=/srv/consoles/u1")
+	said := saidOn(t, b, "h1", "hamgr check u1 2>&1 || true")
+	if strings.Contains(said, "cannot start") {
+		t.Errorf("a test start has failed:\n%s", said)
+	}
+	onHost(t, b, "h2", "grep -q tpm-emulator /var/log/libvirt/qemu/hamgr-test-*.log && "+
+		"grep -q 'reason=destroyed' /var/log/libvirt/qemu/hamgr-test-*.log && "+noState)
+
+	onHost(t, b, "h2", "rm -r /srv/consoles && "+hook)
+	tell(t, b, "h1", "protect", "u1", "--mode", "restart", "--backup", "h2")
+	protectedNow(t, b)
+	onHost(t, b, "h2", "grep -q 'test start is inconclusive' /var/log/lab/hamgr.log && "+noState)
+	powerOff(t, b, "h1")
+	awaitOn(t, b, "h2", "virsh domstate u1 | grep -q running")
 }

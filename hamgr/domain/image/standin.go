@@ -152,7 +152,7 @@ func (s *standIn) definition() (*libvirtxml.Domain, error) {
 
 	return &libvirtxml.Domain{
 		Type: guest.Type, Name: s.name, UUID: s.uuid, Title: "hamgr is changing a disk of a guest that is off",
-		Metadata: &libvirtxml.DomainMetadata{XML: guestxml.Text(virt.TestMark())},
+		Metadata: &libvirtxml.DomainMetadata{XML: guestxml.Text(virt.TestMark(guest.Name))},
 		Memory:   &libvirtxml.DomainMemory{Value: 32, Unit: "MiB"},
 		OS:       &libvirtxml.DomainOS{Type: guest.OS.Type},
 		SecLabel: guest.SecLabel,

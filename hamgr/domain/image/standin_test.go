@@ -41,7 +41,8 @@ func TestStandInHasOnlyOneDiskAndCannotBootIt(t *testing.T) {
 		<encryption format='luks'/><backingStore/><target dev='sda' bus='sata'/><boot order='1'/></disk></devices>`)
 	s := standIn{guest: virt.Info{Domain: guest}, name: "n", target: "sda"}
 	d, err := s.definition()
-	if want := `<test xmlns="urn:hamgr:test:1" state="waiting"/>`; err == nil && d.Metadata.XML != want {
+	if want := `<test xmlns="urn:hamgr:test:1" state="waiting" guest="` + guest.Name + `"/>`; err == nil &&
+		d.Metadata.XML != want {
 		t.Errorf("got the metadata %s, want %s for hooks", d.Metadata.XML, want)
 	}
 	must(t, err)

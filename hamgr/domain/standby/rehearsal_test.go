@@ -30,7 +30,7 @@ func TestRehearsalSharesNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		text := strings.Replace(tree.String(), "[hamgr test of web1, do not use]", "", 1)
+		text := strings.NewReplacer("[hamgr test of web1, do not use]", "", ` guest="web1"`, "").Replace(tree.String())
 		for _, word := range []string{"own", "web1", "11111111", "5901", "openvswitch"} {
 			if strings.Contains(text, word) {
 				t.Errorf("want no %q in %s", word, text)

@@ -21,8 +21,22 @@ func explainStartError(err error) error {
 		return errors.New("QEMU exited there without an error message; see its log in /var/log/libvirt/qemu")
 	}
 	i := slices.IndexFunc(remedies, func(r remedy) bool { return strings.Contains(cause.Message, r.substring) })
-	return fmt.Errorf("libvirt or QEMU cannot start it there: %s; %s", reason, remedies[i].advice)
+	err = fmt.Errorf("libvirt or QEMU cannot start it there: %s; %s", reason, remedies[i].advice)
+	if missingResource.MatchString(reason) && !strings.Contains(reason, hookFailure) {
+		return missingError{err}
+	}
+	return err
 }
+
+// missingError is a start that has failed because the host lacks a bridge, network, file or device.
+type missingError struct{ error }
+
+// missingResource matches the reasons for a missingError. A socket that refuses connections lacks its server.
+var missingResource = regexp.MustCompile(`No such (file|device)|Connection refused|does not exist|` +
+	`(Network|Storage pool|Storage volume|[Dd]evice) not found|(network|pool) '.*' is not active|no bridge named`)
+
+// hookFailure is in libvirt's message if a hook has failed. The rest of the message is the hook's own.
+const hookFailure = "Hook script"
 
 // messagePrefix matches what libvirt and QEMU put in front of the reason.
 var messagePrefix = regexp.MustCompile(`^(internal error: )?` +
@@ -56,7 +70,7 @@ var remedies = []remedy{
 		"use one that all hosts have, such as 0.0.0.0 or 127.0.0.1 (virsh edit), and restart the guest"},
 	{"Address already in use", portAdvice},
 	{"Failed to reserve port", portAdvice},
-	{"Hook script", "a hook in /etc/libvirt/hooks there rejects the guest: " +
+	{hookFailure, "a hook in /etc/libvirt/hooks there rejects the guest: " +
 		"check libvirtd's log for the reason, and fix the hook"},
 	{"Perhaps you want to install", packageAdvice},
 	{"not a valid device model", packageAdvice},

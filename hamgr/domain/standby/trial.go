@@ -34,7 +34,7 @@ func Try(ctx context.Context, h *virt.Host, spec Spec, blocks []apiv1.Block) err
 	spec.trial = true
 	s, err := Prepare(ctx, h, spec)
 	if err != nil {
-		return err
+		return unlessInconclusive(h, guest.Name, err)
 	}
 	return errors.Join(s.Takes(ctx, blocks), s.Discard())
 }
@@ -61,7 +61,17 @@ func TryBoot(ctx context.Context, h *virt.Host, spec Spec) error {
 	if err := definition.RecordNVRAM(h, d); err != nil {
 		return err
 	}
-	return startAndDiscard(ctx, h, d, token, text)
+	return unlessInconclusive(h, guest.Name, startAndDiscard(ctx, h, d, token, text))
+}
+
+// unlessInconclusive returns the error of a trial, or nil if it only lacked something that a hook may provide for the
+// guest. A hook that goes by the guest's name prepares nothing for a trial.
+func unlessInconclusive(h *virt.Host, guest string, err error) error {
+	if !errors.As(err, &missingError{}) || !preflight.HasHooks() {
+		return err
+	}
+	h.Log.Info("the test start is inconclusive, because a hook may provide what it lacked", "domain", guest, "err", err)
+	return nil
 }
 
 // trialGuest returns the definition of the guest itself. The error is virt.ErrBusy if the guest's name is in use here,

@@ -97,7 +97,7 @@ func useReplicas(ctx context.Context, t guestxml.Tree, spec Spec) error {
 func renameAsTest(t guestxml.Tree, name, uuid string) {
 	guest := t.SelectElement("name").NotNil().Text()
 	virt.Retitle(t, func(string) string { return "[hamgr test of " + guest + ", do not use]" })
-	t.SetOwn(virt.TestMarkNamespace, virt.TestMark())
+	t.SetOwn(virt.TestMarkNamespace, virt.TestMark(guest))
 	for tag, text := range map[string]string{"name": name, "uuid": uuid} {
 		e := etree.NewElement(tag)
 		e.SetText(text)

@@ -5,11 +5,16 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"libvirt.org/go/libvirt"
+
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/hamgr/domain/hooks"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -293,6 +298,10 @@ func TestCopyThatNeverBecomesTheGuestHasItsOwnIdentity(t *testing.T) {
 		if strings.HasPrefix(d.Name, "hamgr-") != isTest || (d.UUID != id) != isTest || (mark == "waiting") != isTest {
 			t.Errorf("a %s has the name %s, the UUID %s and the test mark %q", kind, d.Name, d.UUID, mark)
 		}
+		if got := tree.Own(virt.TestMarkNamespace).NotNil().SelectAttrValue("guest", ""); isTest &&
+			(got == "" || !strings.Contains(xml, "<name>"+got+"</name>")) {
+			t.Errorf("the mark of a %s names the guest %q", kind, got)
+		}
 		if e := tree.FindElement("sysinfo/system/entry"); e != nil && e.Text() != d.UUID {
 			t.Errorf("a %s has the UUID %s in SMBIOS, want %s", kind, e.Text(), d.UUID)
 		}
@@ -317,4 +326,39 @@ func TestNoTrialBesideTheGuest(t *testing.T) {
 			t.Errorf("got %v, want %v", err, virt.ErrBusy)
 		}
 	}
+}
+
+func TestTrialThatLacksWhatAHookMayProvideIsInconclusive(t *testing.T) {
+	previous := hooks.Dir
+	hooks.Dir = t.TempDir()
+	t.Cleanup(func() { hooks.Dir = previous })
+	h := testHost(t)
+	for _, hasHook := range []bool{false, true} {
+		if hasHook {
+			must(t, os.WriteFile(filepath.Join(hooks.Dir, "qemu"), nil, 0o755))
+		}
+		for reason, isMissing := range map[string]bool{
+			"Cannot get interface MTU on 'br7': No such device":                    true,
+			"Cannot access storage file '/mnt/a.iso': No such file or directory":   true,
+			"Network not found: no network with matching name 'lan7'":              true,
+			"Requested operation is not valid: network 'lan7' is not active":       true,
+			"Failed to connect to '/run/a.sock': Connection refused":               true,
+			"Hook script execution failed: cat: /etc/a: No such file or directory": false,
+			"'qxl' is not a valid device model name":                               false,
+			"Could not open '/mnt/a.iso': Permission denied":                       false,
+		} {
+			err := unlessInconclusive(h, "web1", explainStartError(libvirt.Error{Message: reason}))
+			if (err == nil) != (hasHook && isMissing) || err != nil && !strings.Contains(err.Error(), reason) {
+				t.Errorf("%s, with a hook: %t: got %v", reason, hasHook, err)
+			}
+		}
+	}
+
+	// libvirt's test driver cannot start a paused domain. Let that stand for a missing bridge.
+	reasons := missingResource
+	missingResource = regexp.MustCompile("unsupported flags")
+	t.Cleanup(func() { missingResource = reasons })
+	spec := Spec{XML: `<domain type="test"><name>web1</name><uuid>fa634761-98f6-40c2-bc7a-8ceeb54e746e</uuid>
+<memory>65536</memory><os><type>hvm</type></os><devices/></domain>`}
+	must(t, errors.Join(Try(t.Context(), h, spec, nil), TryBoot(t.Context(), h, spec)))
 }

@@ -63,11 +63,13 @@ func LiveMark(d *libvirt.Domain) (*Mark, error) {
 }
 
 // TestMark returns the metadata element by which a hook recognizes a domain that will never run a guest. It has the state
-// of a replica too, so that a hook that ignores replicas ignores all of hamgr's domains.
-func TestMark() *etree.Element {
+// of a replica too, so that a hook that ignores replicas ignores all of hamgr's domains. It names the guest, so that a
+// hook can prepare what the guest needs.
+func TestMark(guest string) *etree.Element {
 	e := etree.NewElement("test")
 	e.CreateAttr("xmlns", TestMarkNamespace)
 	e.CreateAttr("state", MarkWaiting)
+	e.CreateAttr("guest", guest)
 	return e
 }
 
