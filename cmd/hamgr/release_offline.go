@@ -97,7 +97,7 @@ func (r *releaser) mayRunHere(ctx context.Context, name string, changes map[stri
 
 // undoChanges releases guests that are known not to be running on another host.
 func (r *releaser) undoChanges(ctx context.Context, names []string, changes map[string]protocol.Change) error {
-	if err := standby.CleanStale(ctx, r.host); err != nil {
+	if _, err := standby.CleanStale(ctx, r.host); err != nil {
 		return err
 	}
 	var errs []error

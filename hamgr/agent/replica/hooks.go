@@ -27,26 +27,26 @@ const (
 // callHooks tells the hooks that have ignored the replica that the guest is now running here. The other hooks have
 // already acted when the replica started. The operations before "started" are not repeated, because a hook may rely on
 // them to precede QEMU.
-func (x *restore) callHooks() error {
+func (h *Host) callHooks(ctx context.Context, p core.Protection) error {
 	aware, _ := hooks.Split()
 	if len(aware) == 0 {
 		return nil
 	}
-	if former, known := x.node.Cluster.State().Nodes[x.order.Former]; known {
-		awaitFormer(x.host.ctx, x.node.Host(former), x.order)
+	if former, known := h.node.Cluster.State().Nodes[p.Former]; known {
+		awaitFormer(ctx, h.node.Host(former), p)
 	}
 
-	ctx := context.WithoutCancel(x.host.ctx) // The next daemon would not call them.
-	xml, err := x.node.Libvirt.RunningXML(ctx, x.order.Domain)
+	ctx = context.WithoutCancel(ctx) // The next daemon would not call them.
+	xml, err := h.node.Libvirt.RunningXML(ctx, p.Domain)
 	if errors.Is(err, virt.ErrNoDomain) { // It has already stopped, or left again.
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	for _, h := range aware { // libvirt too continues after a hook that fails.
+	for _, hook := range aware { // libvirt too continues after a hook that fails.
 		limited, cancel := context.WithTimeout(ctx, hookTimeout)
-		err = errors.Join(err, h.Started(limited, x.order.Domain, xml))
+		err = errors.Join(err, hook.Started(limited, p.Domain, xml))
 		cancel()
 	}
 	return err
@@ -54,10 +54,21 @@ func (x *restore) callHooks() error {
 
 // tellHooks is callHooks, with an alarm if that fails.
 func (x *restore) tellHooks() {
-	if err := x.callHooks(); err != nil {
+	if err := x.host.callHooks(x.host.ctx, x.order); err != nil {
 		cause := fmt.Sprintf("libvirt's hooks on %s may not know that it runs there: %v", x.node.Name, err)
 		x.log.Warn(cause)
 		x.reportAsPrimary(cause, core.Trouble)
+	}
+}
+
+// CallMissedHooks calls the hooks for guests that took over just before the previous daemon died.
+func (h *Host) CallMissedHooks(ctx context.Context, guests []string) {
+	for _, name := range guests {
+		p := h.node.Cluster.State().Protections[name]
+		p.Domain = name // The guest may no longer be protected.
+		if err := h.callHooks(ctx, p); err != nil {
+			h.node.Log.Warn("libvirt's hooks may not know that the guest runs here", "domain", name, "err", err)
+		}
 	}
 }
 

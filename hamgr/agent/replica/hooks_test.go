@@ -25,7 +25,7 @@ func TestHooksThatIgnoredTheReplicaLearnOfTheTakeover(t *testing.T) {
 		hooks.Dir = t.TempDir()
 		calls := filepath.Join(hooks.Dir, "calls")
 		must(t, os.Mkdir(filepath.Join(hooks.Dir, "qemu.d"), 0o755))
-		const ofGuest = `grep -q "<name>$1<" || exit; : 'state="waiting"'; `
+		const ofGuest = `grep -q "<name>$1<" || exit; : 'state="waiting"' 'started'; `
 		for name, script := range map[string]string{"1": ofGuest, "2": "", "3": ofGuest} {
 			script = "#!/bin/sh\n" + script + "echo " + name + " $1 $2 >>" + calls + "; [ " + name + " != 1 ]"
 			must(t, os.WriteFile(filepath.Join(hooks.Dir, "qemu.d", name), []byte(script), 0o755))
@@ -44,12 +44,18 @@ func TestHooksThatIgnoredTheReplicaLearnOfTheTakeover(t *testing.T) {
 		}
 
 		x.order.Domain = guest
-		err = x.callHooks()
+		err = c.callHooks(t.Context(), x.order)
 		if got, _ := os.ReadFile(calls); string(got) != want {
 			t.Errorf("%s: got the calls %q, want %q", guest, got, want)
 		}
 		if failed := err != nil && strings.Contains(err.Error(), "qemu.d/1"); failed != (guest == "test") {
 			t.Errorf("%s: got %v, want the first hook's error if it was called", guest, err)
+		}
+
+		must(t, os.WriteFile(calls, nil, 0o600))
+		c.CallMissedHooks(t.Context(), []string{guest})
+		if got, _ := os.ReadFile(calls); "former\n"+string(got) != want {
+			t.Errorf("%s: got the calls %q after a crash, want those of %q", guest, got, want)
 		}
 	}
 }

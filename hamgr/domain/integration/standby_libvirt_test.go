@@ -318,7 +318,9 @@ func TestLibvirtCleanStale(t *testing.T) {
 	b.must(err)
 	trial.SetOwn(virt.MarkNamespace, (&virt.Mark{Token: "trial", State: virt.MarkWaiting, Moves: true, Original: virt.OriginalOf(trial)}).Element())
 	b.must(b.h.CreatePaused(b.ctx, "dom-tried", "trial", trial.String()))
-	b.must(standby.CleanStale(b.ctx, b.h))
+	if guests, err := standby.CleanStale(b.ctx, b.h); err != nil || len(guests) > 0 {
+		t.Fatalf("got the guests %q (%v), want none", guests, err)
+	}
 	if _, err := b.h.Lookup(b.ctx, "dom-tried"); !errors.Is(err, virt.ErrNoDomain) {
 		t.Errorf("got %v for the trial of an earlier daemon, want ErrNoDomain", err)
 	}

@@ -17,8 +17,9 @@ import (
 // their mark (virt.Mark), an element in the domain's metadata, and never touches a domain without one.
 //
 // A standby that has loaded its state is the guest, even if it is paused, and becomes an ordinary domain. The
-// destination of a live migration is the guest only if it is running. All other standbys are destroyed.
-func CleanStale(ctx context.Context, h *virt.Host) error {
+// destination of a live migration is the guest only if it is running. All other standbys are destroyed. CleanStale returns
+// the names of the guests, even with an error.
+func CleanStale(ctx context.Context, h *virt.Host) (guests []string, err error) {
 	type stale struct {
 		name string
 		mark *virt.Mark
@@ -33,7 +34,7 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 		return stale{name, m}, err == nil && m != nil && m.State == virt.MarkWaiting
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	var errs []error
@@ -49,13 +50,14 @@ func CleanStale(ctx context.Context, h *virt.Host) error {
 		case state == "inmigrate", s.mark.Moves && state != "running":
 			errs = append(errs, destroyStandby(ctx, h, s.name, s.mark.Token))
 		default:
+			guests = append(guests, s.name)
 			errs = append(errs, settle(ctx, h, s.name, s.mark.Token))
 			if err := installStoredNext(ctx, h, s.name); err != nil {
 				h.Log.Warn("the changes for the guest's next start could not be applied", "domain", s.name, "err", err)
 			}
 		}
 	}
-	return errors.Join(errs...)
+	return guests, errors.Join(errs...)
 }
 
 // installStoredNext calls definition.InstallNext with the description that is stored beside the guest's disks.
