@@ -20,7 +20,7 @@ import (
 // hookInterval is how often the hooks are examined.
 const hookInterval = 10 * time.Second
 
-// HookRisks returns the risk core.RiskHooks if a hook on this host would mistake a replica for its guest, unless the
+// HookRisks returns the risk core.RiskHooks if a hook on this host cannot follow a guest to its replica, unless the
 // host's settings accept that.
 func (a *Agent) HookRisks(context.Context) (finding.List, error) {
 	if effect := a.hookEffect(); effect != "" {
@@ -31,9 +31,10 @@ func (a *Agent) HookRisks(context.Context) (finding.List, error) {
 	return nil, nil
 }
 
-const hookRemedy = `make each hook look for state="waiting" (see "libvirt hooks" in docs/reference/limits.md)`
+const hookRemedy = `make each hook look for state="waiting" and act on the operation started, which alone is repeated ` +
+	`at a takeover (see "libvirt hooks" in docs/reference/limits.md)`
 
-// hookEffect describes the hooks that do not look for the mark, or returns "" if there are none or they are accepted.
+// hookEffect describes the hooks that cannot follow a guest, or returns "" if there are none or they are accepted.
 func (a *Agent) hookEffect() string {
 	if a.node.Accepts(core.RiskHooks) {
 		return ""
@@ -49,7 +50,7 @@ func (a *Agent) hookEffect() string {
 	if len(paths) == 0 {
 		return ""
 	}
-	return "libvirt's hook " + strings.Join(paths, ", ") + " would mistake a replica for its guest"
+	return "libvirt's hook " + strings.Join(paths, ", ") + " would miss a takeover, or mistake a replica for its guest"
 }
 
 // watchHooks keeps the report about this host's hooks current.

@@ -30,11 +30,19 @@ func TestHookThatIgnoresTheMarkIsARisk(t *testing.T) {
 	for _, c := range []struct {
 		text, accepted string
 		want           bool
-	}{{"true", core.RiskClock, true}, {"true", core.RiskHooks, false}, {`grep 'state="waiting"'`, "", false}} {
+	}{
+		{"true", core.RiskClock, true},
+		{"true", core.RiskHooks, false},
+		{`grep 'state="waiting"' || [ $2 = start ]`, "", true},
+		{`grep 'state="waiting"' || [ $2 = started ]`, "", false},
+	} {
 		a, path := hostWithHook(t, c.text)
 		a.node.SetAccepted([]string{c.accepted})
 		got, err := a.HookRisks(t.Context())
 		check.Must(t, err)
+		if c.want && !strings.Contains(strings.Join(got.Texts(), ""), "operation started") {
+			t.Errorf("%+v: got %+v, want advice about started", c, got)
+		}
 		if hasFindingCode(got, core.RiskHooks) != c.want ||
 			c.want && !strings.HasPrefix(got[0].Message, "on h1, libvirt's hook "+path+" would") {
 			t.Errorf("%+v: got %+v", c, got)

@@ -31,7 +31,10 @@ func TestManualsHookFollowsTheGuest(t *testing.T) {
 		registry = SharedStorage + "/registry"
 		simple   = `#!/bin/sh
 grep -q 'state="waiting"' && exit 0
-case $2 in started) hostname >/srv/registry/simple-$1 ;; stopped) rm /srv/registry/simple-$1 ;; esac
+case $2 in
+started) touch /etc/hooked && hostname >/srv/registry/simple-$1 ;; # hamgr's own /etc is read-only.
+stopped) rm /srv/registry/simple-$1 ;;
+esac
 `
 		unaware = "/etc/libvirt/hooks/qemu.d/log"
 	)
@@ -57,7 +60,7 @@ case $2 in started) hostname >/srv/registry/simple-$1 ;; stopped) rm /srv/regist
 			onHost(t, b, third, `printf '#!/bin/sh\necho $1 >>/root/hook.log\n' >`+unaware+" && chmod +x "+unaware)
 			tell(t, b, "h1", "explain", "g1")
 			tell(t, b, "h1", "check", "g1")
-			onHost(t, b, third, "grep -q ^hamgr-test- /root/hook.log && ! grep -qx g1 /root/hook.log && ! test -e /run/guests")
+			onHost(t, b, third, "grep -q ^hamgr-test- /root/hook.log && ! grep -qx g1 /root/hook.log && rmdir /run/guests/g1 /run/guests")
 			runsOn("h1")
 			if mode == "buffer" {
 				awaitOn(t, b, "h1", "hamgr status 2>&1 | grep -q "+unaware)

@@ -14,7 +14,7 @@ import (
 // twinHook logs each call, and recognizes hamgr's copies in the way that the manual describes.
 const twinHook = `#!/bin/sh
 if grep -q 'state="waiting"'; then whose=copy; else whose=guest; fi
-echo "$1 $whose $2" >> /root/hook.log
+case $2 in started | *) echo "$1 $whose $2" >> /root/hook.log ;; esac
 `
 
 type twin struct {

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -60,21 +61,28 @@ func isAbsent(err error) bool {
 // markTest matches state="waiting" in the forms that it has in shell scripts, XPath and Python.
 var markTest = regexp.MustCompile(`state\W{0,6}=\W{0,3}["'.]waiting`)
 
+// startedTest matches the operation "started" as a string, a pattern or an operand, but not as a word in a message.
+var startedTest = regexp.MustCompile(`["'\x00]started["'\x00/:]|\bstarted(\s*[)|]|[/:]begin)|=\s*started\b`)
+
 // LooksForMark reports whether a script or a binary contains a test for the mark of a replica, outside of comment lines.
-func (h Hook) LooksForMark() bool {
+func (h Hook) LooksForMark() bool { return h.contains(markTest) }
+
+// contains reports whether a line that is not a comment matches.
+func (h Hook) contains(test *regexp.Regexp) bool {
 	for line := range bytes.Lines(h.Content) {
 		isComment := bytes.HasPrefix(bytes.TrimSpace(line), []byte("#"))
-		if !isComment && markTest.Match(line) {
+		if !isComment && test.Match(line) {
 			return true
 		}
 	}
 	return false
 }
 
-// Split divides this host's hooks into those that look for the mark, and those that would mistake a replica for its guest.
+// Split divides this host's hooks into those that look for the mark and handle "started", and the others. Those would
+// mistake a replica for its guest, or skip the replica and never learn of its takeover.
 func Split() (aware, unaware []Hook) {
 	for _, h := range List() {
-		if h.LooksForMark() {
+		if h.LooksForMark() && h.contains(startedTest) {
 			aware = append(aware, h)
 		} else {
 			unaware = append(unaware, h)
@@ -86,10 +94,10 @@ func Split() (aware, unaware []Hook) {
 // outputWait is how long Started reads the output of processes that a hook has left running.
 const outputWait = time.Second
 
-// Started calls the hook as libvirt does once a guest is running. The end of ctx kills the hook.
+// Started calls the hook as libvirt does once a guest is running. The deadline of ctx kills the hook.
 func (h Hook) Started(ctx context.Context, guest, xml string) error {
 	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, h.Path, guest, "started", "begin", "-")
+	cmd := h.command(ctx, guest, "started", "begin", "-")
 	cmd.Env, cmd.Dir = []string{"LC_ALL=C", "PATH=" + os.Getenv("PATH")}, "/"
 	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = strings.NewReader(xml), &stderr, outputWait
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
@@ -97,4 +105,24 @@ func (h Hook) Started(ctx context.Context, guest, xml string) error {
 		return fmt.Errorf("run the hook %s: %w%s", h.Path, err, strings.TrimSuffix(": "+said, ": "))
 	}
 	return nil
+}
+
+// command returns the command that runs the hook. If this process is a service of systemd, the hook gets its own unit.
+// It would otherwise have a read-only /etc and private mounts, and its background processes would stop with hamgr.
+func (h Hook) command(ctx context.Context, args ...string) *exec.Cmd {
+	if os.Getenv("SYSTEMD_EXEC_PID") != strconv.Itoa(os.Getpid()) {
+		return exec.CommandContext(ctx, h.Path, args...)
+	}
+	run := []string{
+		"--quiet", "--pipe", "--wait", "--collect", "--description=libvirt hook called by hamgr", "--setenv=LC_ALL=C",
+		"--property=KillMode=process", "--property=KillSignal=SIGKILL",
+	}
+	if deadline, ok := ctx.Deadline(); ok { // The end of ctx kills only systemd-run.
+		run = append(run, fmt.Sprintf("--property=RuntimeMaxSec=%dms", max(time.Until(deadline).Milliseconds(), 1)))
+	}
+	run = append(run, "--", h.Path)
+	for _, arg := range args {
+		run = append(run, strings.ReplaceAll(arg, "$", "$$")) // systemd expands variables in arguments.
+	}
+	return exec.CommandContext(ctx, "systemd-run", run...)
 }

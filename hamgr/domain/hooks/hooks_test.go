@@ -5,8 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -36,7 +39,7 @@ func TestHooksAreThoseThatLibvirtRuns(t *testing.T) {
 	if got := List(); got != nil {
 		t.Errorf("got %q in an empty directory", namesOf(got))
 	}
-	const aware = `grep -q 'state="waiting"' && exit`
+	const aware = `grep -q 'state="waiting"' && exit; [ $2 = started ]`
 	install(t, "qemu", aware, 0o755)
 	install(t, "daemon", "", 0o755)
 	install(t, "target", aware, 0o700)
@@ -128,4 +131,48 @@ func TestHookMayLeaveAProcessRunning(t *testing.T) {
 	useDir(t)
 	h := install(t, "qemu", `while [ -e "$0" ]; do sleep 0.1; done &`, 0o755)
 	check.Must(t, h.Started(t.Context(), "g", strings.Repeat("x", 1<<20)))
+}
+
+func TestHookThatSkipsReplicasMustHandleStarted(t *testing.T) {
+	useDir(t)
+	for script, want := range map[string]bool{
+		`case $2 in started) forward ;; esac`:                        true,
+		`case $2 in started | reconnect) forward ;; esac`:            true,
+		`case $2/$3 in started/begin) forward ;; esac`:               true,
+		`[ $2 = started ] && forward`:                                true,
+		`if sys.argv[2] in ("started", "reconnect"):`:                true,
+		"\x00started\x00":                                            true,
+		`if [ "$2" = "start" ] || [ "$2" = "reconnect" ]; then`:      false,
+		`case $2 in start) forward; logger "$1 has started" ;; esac`: false,
+		`case $state in restarted) forward ;; esac`:                  false,
+		`# case $2 in started)`:                                      false,
+	} {
+		install(t, "qemu", `grep -q 'state="waiting"' && exit 0`+"\n"+script, 0o755)
+		if aware, _ := Split(); (len(aware) == 1) != want {
+			t.Errorf("%q: got %d hooks that can follow a guest, want one: %t", script, len(aware), want)
+		}
+	}
+}
+
+func TestServiceRunsAHookInAUnitOfItsOwn(t *testing.T) {
+	h := Hook{Path: "/hooks/qemu"}
+	t.Setenv("SYSTEMD_EXEC_PID", strconv.Itoa(os.Getppid()))
+	if got := h.command(t.Context(), "$g").Args; !slices.Equal(got, []string{h.Path, "$g"}) {
+		t.Errorf("got %q in the child of a service, want the hook itself", got)
+	}
+
+	t.Setenv("SYSTEMD_EXEC_PID", strconv.Itoa(os.Getpid()))
+	synctest.Test(t, func(t *testing.T) {
+		for left, limit := range map[time.Duration]string{30 * time.Second: "30000ms", -time.Second: "1ms"} {
+			ctx, cancel := context.WithTimeout(t.Context(), left)
+			got := strings.Join(h.command(ctx, "$a${b}", "-").Args, " ")
+			cancel()
+			want := "systemd-run --quiet --pipe --wait --collect --description=libvirt hook called by hamgr --setenv=LC_ALL=C " +
+				"--property=KillMode=process --property=KillSignal=SIGKILL --property=RuntimeMaxSec=" + limit +
+				" -- /hooks/qemu $$a$${b} -"
+			if got != want {
+				t.Errorf("got %s, want %s", got, want)
+			}
+		}
+	})
 }
