@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/internal/sockets"
 )
 
@@ -20,17 +22,20 @@ const (
 	// BBR's window is twice what the link carries in its shortest round trip of the last ten seconds. It starves
 	// once the round trip exceeds starvingFactor times the shortest by starvingDelay, and can resume below half of that.
 	starvingFactor, starvingDelay = 3, 10 * time.Millisecond
+	// smallWindow is the number of packets up to which CUBIC's window starves in the same way. A loss of 0.02% keeps it there.
+	smallWindow = 100
 )
 
 // lossTolerantControl is a congestion control that ignores losses. Tests replace it.
 var lossTolerantControl = "bbr"
 
-// congestion is the state of a connection for which hamgr has chosen BBR. It is safe for concurrent use.
+// congestion is the state of a connection whose congestion control was hamgr's choice. It is safe for concurrent use.
 type congestion struct {
 	mu       sync.Mutex
-	replaced string        // the host's congestion control; empty if the connection has that for good
+	replaced string        // the host's congestion control; empty if hamgr leaves the connection alone
+	near     bool          // the connection has the host's congestion control for good
 	least    time.Duration // the shortest round trip that justifies BBR
-	yielded  time.Duration // the round trip at which it last got the host's congestion control; 0 while it has BBR
+	yielded  time.Duration // the round trip at which it last began a slow start; 0 unless the round trip has grown
 }
 
 func (e *Endpoint) chooseControl(w *wide) {
@@ -47,10 +52,13 @@ func (c *congestion) choose(conn net.Conn, setting string, shortest time.Duratio
 	case setting == ControlHost || own == lossTolerantControl:
 		return
 	case setting == ControlBBR:
-	case own == "cubic" && shortest >= distantRoundTrip: // Any other is the operator's choice.
-		c.least = distantRoundTrip
-	default:
+	case own != "cubic": // That is the operator's choice.
 		return
+	case shortest < distantRoundTrip:
+		c.replaced, c.near = own, true
+		return
+	default:
+		c.least = distantRoundTrip
 	}
 	if sockets.SetCongestionControl(conn, lossTolerantControl) == nil {
 		c.replaced = own
@@ -59,7 +67,8 @@ func (c *congestion) choose(conn net.Conn, setting string, shortest time.Duratio
 
 // FollowRoundTrip keeps BBR from starving a connection whose round trip has grown, as it does in a full queue. It gives
 // the connection the host's congestion control for that time, and reports whether it has done so. Call it regularly if
-// the connection cannot wait for the ten seconds in which BBR would adapt.
+// the connection cannot wait for the ten seconds in which BBR would adapt. A near connection whose losses have left it a
+// small window only repeats its slow start, because CUBIC would need minutes.
 func FollowRoundTrip(conn net.Conn, shortest, current time.Duration) (yielded bool) {
 	c, ok := conn.(Conn)
 	if !ok {
@@ -76,17 +85,26 @@ func (c *congestion) follow(conn net.Conn, shortest, current time.Duration) (yie
 	starving := starvingFactor*shortest + starvingDelay
 	switch {
 	case c.replaced == "":
-	case shortest < c.least: // The handshake has waited in a queue, and the peer is near.
+	case !c.near && shortest < c.least: // The handshake has waited in a queue, and the peer is near.
 		restore(conn, c.replaced)
-		c.replaced, c.yielded = "", 0
+		c.near, c.yielded = true, 0
 	case current > max(starving, c.yielded*3/2): // CUBIC ends its slow start when the round trip grows, even at 16 packets.
-		restore(conn, c.replaced)
-		c.yielded = current
+		if !c.near || c.yielded > 0 || isStunted(sockets.TCPInfo(conn)) {
+			restore(conn, c.replaced)
+			c.yielded = current
+		}
 	case c.yielded > 0 && current < starving/2:
-		_ = sockets.SetCongestionControl(conn, lossTolerantControl)
+		if !c.near {
+			_ = sockets.SetCongestionControl(conn, lossTolerantControl)
+		}
 		c.yielded = 0
 	}
 	return c.yielded > 0
+}
+
+// isStunted reports whether losses have left a connection with a small window.
+func isStunted(info unix.TCPInfo) bool {
+	return info.Total_retrans > 0 && max(info.Snd_cwnd, info.Snd_ssthresh) <= smallWindow
 }
 
 // restore replaces BBR, and lets the connection begin with slow start. It would otherwise inherit BBR's small threshold,

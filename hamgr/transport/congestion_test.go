@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/hamgr/hamgr/internal/sockets"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -119,6 +121,36 @@ func TestSlowStartIsRepeatedWhenTheRoundTripGrowsAgain(t *testing.T) {
 		state := congestion{replaced: "cubic", yielded: 60 * ms}
 		if yielded := state.follow(conn, 10*ms, current); !yielded || sockets.CongestionControl(conn) != want {
 			t.Errorf("%v: got %s and yielded = %t, want %s", current, sockets.CongestionControl(conn), yielded, want)
+		}
+	}
+}
+
+func TestNearConnectionOnlyRepeatsItsSlowStart(t *testing.T) {
+	const ms = time.Millisecond
+	tolerate(t, "reno")
+	conn, _ := bulkPair(t, nodes(t, 2), Checkpoint)
+	startWith(t, conn, "cubic")
+	var state congestion
+	if state.choose(conn, ControlAuto, ms); state.replaced != "cubic" || state.follow(conn, ms, 60*ms) {
+		t.Errorf("got %q and a slow start after %v, want none for a connection without losses", state.replaced, state.yielded)
+	}
+	state.yielded = 20 * ms
+	if !state.follow(conn, ms, 60*ms) || state.yielded != 60*ms {
+		t.Errorf("got the last slow start at %v, want another for the longer round trip", state.yielded)
+	}
+	if state.follow(conn, ms, ms) || sockets.CongestionControl(conn) != "cubic" {
+		t.Errorf("got %s after the queue has gone, want cubic", sockets.CongestionControl(conn))
+	}
+
+	for info, want := range map[unix.TCPInfo]bool{
+		{Total_retrans: 1, Snd_cwnd: 100, Snd_ssthresh: 100}: true,
+		{Total_retrans: 1, Snd_cwnd: 101, Snd_ssthresh: 10}:  false,
+		{Total_retrans: 1, Snd_cwnd: 10, Snd_ssthresh: 101}:  false,
+		{Snd_cwnd: 10, Snd_ssthresh: 16}:                     false,
+	} {
+		if isStunted(info) != want {
+			t.Errorf("a window of %d with the threshold %d after %d losses: want stunted = %t",
+				info.Snd_cwnd, info.Snd_ssthresh, info.Total_retrans, want)
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package testbed
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -123,7 +124,7 @@ func TestPoorLinkCostsNoReplica(t *testing.T) {
 }
 
 // TestLongerRoundTripAfterLossesCostsNoReplica lets g1 fill 40 MiB of its memory before and after the round trip grows
-// from 10 to 60 ms.
+// to 60 ms, from 10 ms unless stated.
 func TestLongerRoundTripAfterLossesCostsNoReplica(t *testing.T) {
 	for _, c := range []struct {
 		name          string
@@ -134,9 +135,11 @@ func TestLongerRoundTripAfterLossesCostsNoReplica(t *testing.T) {
 		{"the same rate and loss", lab.Link{Mbit: 200, LossPercent: 0.1}, lab.Link{Mbit: 200, LossPercent: 0.1}},
 		{"the same rate", lab.Link{Mbit: 200, LossPercent: 0.1}, lab.Link{Mbit: 200}},
 		{"the same rate, without earlier losses", lab.Link{Mbit: 200}, lab.Link{Mbit: 200}},
+		{"near", lab.Link{Mbit: 1000, LossPercent: 0.1, RoundTrip: 2 * time.Millisecond}, lab.Link{Mbit: 1000}},
+		{"near, with more loss", lab.Link{Mbit: 1000, LossPercent: 1, RoundTrip: time.Millisecond}, lab.Link{Mbit: 1000}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			c.before.RoundTrip, c.after.RoundTrip = 10*time.Millisecond, 60*time.Millisecond
+			c.before.RoundTrip, c.after.RoundTrip = cmp.Or(c.before.RoundTrip, 10*time.Millisecond), 60*time.Millisecond
 			b := own(t, Options{Hosts: 3, Config: saturatedHosts + "second_path_fallback: false\n"}, 3)
 			must(t, b.StartGuest(t.Context(), "h1", 192))
 			must(t, b.Host("h1").Shape(c.before))

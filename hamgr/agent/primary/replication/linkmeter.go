@@ -135,8 +135,8 @@ func (m *linkMeter) loss() float64 {
 	return m.lost / max(m.sent, 1)
 }
 
-// noteYield records whether the connection is without BBR because its round trip has grown. The rate that it had with
-// BBR says nothing about that time.
+// noteYield records whether the connection has begun a new slow start, without BBR, because its round trip has grown. Its
+// earlier rate says nothing about that time.
 func (m *linkMeter) noteYield(yielded bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -146,7 +146,7 @@ func (m *linkMeter) noteYield(yielded bool) {
 	m.yielded = yielded
 }
 
-// ceiling predicts the rate of a lossy connection that has had to give up BBR, in bytes per second. The first large
+// ceiling predicts the rate of a lossy connection whose round trip has grown, in bytes per second. The first large
 // checkpoint would measure it too late. The result is 0 for any other connection, and once the rate has been measured.
 func (m *linkMeter) ceiling() float64 {
 	m.mu.Lock()
