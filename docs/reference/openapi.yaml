@@ -4607,6 +4607,8 @@ components:
             - "null"
         domain:
           type: string
+        edited:
+          type: boolean
         encrypted_disks:
           items:
             type: string
@@ -5855,6 +5857,8 @@ components:
             - "null"
         domain:
           type: string
+        edited:
+          type: boolean
         encrypted_disks:
           items:
             type: string
@@ -6117,6 +6121,8 @@ components:
             - "null"
         domain:
           type: string
+        edited:
+          type: boolean
         encrypted_disks:
           items:
             type: string
@@ -7395,6 +7401,8 @@ components:
           type: boolean
         domain:
           type: string
+        edited:
+          type: boolean
         expires:
           format: date-time
           type: string
@@ -8211,6 +8219,8 @@ components:
             - "null"
         domain:
           type: string
+        edited:
+          type: boolean
         encrypted_disks:
           items:
             type: string

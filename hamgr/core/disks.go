@@ -40,7 +40,7 @@ func (s State) PresentName(name, uuid string) string {
 	return cmp.Or(last, name)
 }
 
-// MissingImageLevel is the first level with Remarks.MissingImage.
+// MissingImageLevel is the first level with Remarks.MissingImage and Remarks.Edited.
 const MissingImageLevel = 15
 
 // noteDisks applies DisksOlder and DisksNewest. It records that a guest has been rolled back, or will be at its next
@@ -79,7 +79,7 @@ func noteDisks(s *State, c Command) (Event, bool, error) {
 
 	p.OlderDisks = text
 	if p.Phase == Off {
-		p.MissingImage = c.MissingImage
+		p.MissingImage, p.Edited = c.MissingImage, c.Edited
 	}
 	if c.LeavesNewer {
 		p.DisksSince = p.Generation

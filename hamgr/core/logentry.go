@@ -57,6 +57,7 @@ type Command struct {
 	Spare *Spare `json:"spare,omitempty"`
 
 	MissingImage string `json:"missing_image,omitempty"` // DisksOlder, DisksNewest: the new Remarks.MissingImage
+	Edited       bool   `json:"edited,omitempty"`        // DisksOlder, DisksNewest: the new Remarks.Edited
 
 	// Closes, for BypassClosed, is the Bypass.Closing that the primary confirms.
 	Closes uint64 `json:"closes,omitempty"`

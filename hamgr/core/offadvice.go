@@ -17,6 +17,8 @@ func (p Protection) startFailure() string {
 // OffAdvice says how a guest that is off can be started while its host is down.
 func (p Protection) OffAdvice() string {
 	switch name := shell.Arg(p.Domain); {
+	case p.Spare.Complete && p.Edited:
+		return fmt.Sprintf("run hamgr start %s to boot it on %s with all its writes, but older settings", name, p.Spare.Node)
 	case p.Spare.Complete:
 		return fmt.Sprintf("run hamgr start %s to boot it on %s with no data loss", name, p.Spare.Node)
 	case p.Spare.Node != "":

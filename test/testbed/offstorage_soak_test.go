@@ -109,10 +109,12 @@ func TestEditsOfAStoppedGuestReachItsReplica(t *testing.T) {
 		onHost(t, b, "h1", edit)
 		generation++
 		awaitGuest(t, b, "one copy after "+edit, func(p apiv1.ProtectionStatus) bool {
-			return p.Generation == generation && p.Spare.Complete
+			return p.Generation == generation && p.Spare.Complete && !p.Edited
 		})
 	}
 
+	onHost(t, b, "h1", "rm "+variables+" && virsh -q desc u1 --config 'not copied'")
+	awaitOn(t, b, backup, "hamgr status --check 2>&1 | grep -q 'u1_VARS.fd is missing'")
 	onHost(t, b, "h1", "rm "+disk)
 	awaitOn(t, b, backup, "hamgr status --check 2>&1 | grep -q 'u1.img is missing'")
 	powerOff(t, b, "h1")

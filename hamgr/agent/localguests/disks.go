@@ -29,19 +29,18 @@ func (r *Reconciler) ReportDisks(ctx context.Context, s core.State, name string)
 	if problem := disks.Problem(); problem != "" {
 		found.Warning = core.CleanText(problem + "; " + disks.Advice())
 	}
+	var unknown error // It must not hide a rollback either.
 	if p := s.Protections[name]; p.Phase == core.Off && p.Primary == r.node.Name {
-		if found.Missing, err = r.checkOff(ctx, p, disks); err != nil {
-			return err
-		}
+		unknown = r.checkOff(ctx, p, disks, &found)
 	}
 	c, needed := protocol.DiskReport(r.node.Name, name, s, found)
 	if !needed {
-		return nil
+		return unknown
 	}
 
 	accepted, err := r.propose(ctx, c)
 	if !accepted || !disks.Replaced {
-		return err
+		return errors.Join(unknown, err)
 	}
 	return r.host.AcknowledgeReplaced(ctx, name)
 }

@@ -39,6 +39,7 @@ type guest struct {
 	disks                           apiv1.GuestDisks
 	definition                      *libvirtxml.Domain
 	edited                          bool
+	lostFirmware                    string
 
 	job, replica, busy, optionsUsed bool
 }
@@ -431,11 +432,18 @@ func (h fakeHost) SettingsChanged(p core.Protection, _ virt.Info) bool {
 	return h.w.guest(p.Domain).edited
 }
 
-func (fakeHost) MissingBacking(_ context.Context, path string) string {
-	if strings.Contains(path, "orphan") {
-		return "/template"
+func (h fakeHost) LostFirmware(p core.Protection, _ virt.Info) string {
+	return h.w.guest(p.Domain).lostFirmware
+}
+
+func (fakeHost) MissingBacking(_ context.Context, path string) (string, error) {
+	switch path {
+	case "/orphan":
+		return "/template", nil
+	case "/hung":
+		return "", errInjected
 	}
-	return ""
+	return "", nil
 }
 
 func (h fakeHost) WatchImages(p core.Protection, isOff func() bool) error {

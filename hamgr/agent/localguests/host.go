@@ -58,7 +58,8 @@ type host interface {
 	RemoveBitmaps(ctx context.Context, name string) error
 	DisksChanged(p core.Protection, info virt.Info) bool
 	SettingsChanged(p core.Protection, info virt.Info) bool
-	MissingBacking(ctx context.Context, path string) string
+	LostFirmware(p core.Protection, info virt.Info) string
+	MissingBacking(ctx context.Context, path string) (string, error)
 	WatchImages(p core.Protection, isOff func() bool) error
 }
 
@@ -178,7 +179,11 @@ func (h realHost) SettingsChanged(p core.Protection, info virt.Info) bool {
 	return primary.SettingsChanged(h.n, p, info)
 }
 
-func (realHost) MissingBacking(ctx context.Context, path string) string {
+func (h realHost) LostFirmware(p core.Protection, info virt.Info) string {
+	return primary.LostFirmware(h.n, p, info)
+}
+
+func (realHost) MissingBacking(ctx context.Context, path string) (string, error) {
 	return primary.MissingBacking(ctx, path)
 }
 

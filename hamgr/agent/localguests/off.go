@@ -1,7 +1,9 @@
 package localguests
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,7 +53,9 @@ func (r *Reconciler) followWrites(ctx context.Context, p core.Protection, info v
 	}
 
 	if p.Spare.Complete && r.host.DisksChanged(p, info) {
-		return r.outdateReplica(ctx, p)
+		return r.propose(ctx, core.Command{ // The leader then has the replica updated.
+			Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node},
+		})
 	}
 
 	isOff := func() bool {
@@ -64,40 +68,45 @@ func (r *Reconciler) followWrites(ctx context.Context, p core.Protection, info v
 	return false, nil
 }
 
-// outdateReplica reports that the replica of a guest that is off is no longer complete. The leader then has it updated.
-func (r *Reconciler) outdateReplica(ctx context.Context, p core.Protection) (accepted bool, err error) {
-	return r.propose(ctx, core.Command{
-		Kind: core.SpareFound, Domain: p.Domain, Generation: p.Generation, Spare: &core.Spare{Node: p.Spare.Node},
-	})
+// checkOff adds to a finding whether a guest that is off has been edited, and a missing file that it needs for its next
+// start. What cannot be examined stays as the cluster knows it, and causes an error.
+func (r *Reconciler) checkOff(ctx context.Context, p core.Protection, disks apiv1.GuestDisks, found *protocol.DiskFinding) error {
+	info, err := r.inspect(ctx, p.Domain)
+	if err != nil {
+		found.Missing, found.Edited = p.MissingImage, p.Edited
+		return err
+	}
+	if info.UUID != p.UUID || !info.IsOff() {
+		return nil
+	}
+
+	found.Edited = p.Spare.Complete && r.host.SettingsChanged(p, info)
+	missing, err := r.missingImage(ctx, info, disks)
+	found.Missing = cmp.Or(missing, r.host.LostFirmware(p, info))
+	if found.Missing == "" && err != nil {
+		found.Missing = p.MissingImage
+	}
+	return err
 }
 
-// checkOff returns the path of a missing image that a guest needs for its next start. It also has the replica updated
-// after an edit of the guest's definition or firmware state. That waits while the disks cannot be copied, because the
-// replica may then be the only way to start the guest.
-func (r *Reconciler) checkOff(ctx context.Context, p core.Protection, disks apiv1.GuestDisks) (missing string, _ error) {
-	info, err := r.inspect(ctx, p.Domain)
-	if err != nil || info.UUID != p.UUID || !info.IsOff() {
-		return "", err
-	}
-	copyable := disks.Problem() == "" && r.node.Cluster.State().TransferObstacle(p) == ""
+// missingImage returns the path of an image or a backing file that a guest lacks, or "".
+func (r *Reconciler) missingImage(ctx context.Context, info virt.Info, disks apiv1.GuestDisks) (_ string, unknown error) {
 	for _, d := range disks.Disks {
 		hasTarget := func(defined *libvirtxml.DomainDisk) bool { return defined.Target.Dev == d.Target }
 		switch {
 		case !slices.ContainsFunc(guestxml.WritableDisks(info.Domain), hasTarget): // It has been detached.
 		case d.Error != "" && strings.HasPrefix(d.Newest, "/dev/"): // A hook may activate it for each start.
-			copyable = false
 		case d.Gone || d.Error != "":
 			return d.Newest, nil
 		case d.Format == "qcow2" && !d.Own: // The base of one of hamgr's overlays may be set aside.
-			if missing = r.host.MissingBacking(ctx, d.Newest); missing != "" {
+			missing, err := r.host.MissingBacking(ctx, d.Newest)
+			if missing != "" {
 				return missing, nil
 			}
+			unknown = errors.Join(unknown, err)
 		}
 	}
-	if copyable && p.Spare.Complete && r.host.SettingsChanged(p, info) {
-		_, err = r.outdateReplica(ctx, p)
-	}
-	return "", err
+	return "", unknown
 }
 
 // NoteOffGuests writes a note for each guest that has just been protected while it is off. Without a note, the

@@ -1,6 +1,7 @@
 package localguests
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -90,25 +91,30 @@ func TestEditsAndMissingImagesOfAGuestThatIsOff(t *testing.T) {
 		disk   apiv1.DiskFile
 		change func(*guest, *core.Protection)
 
-		missing  string
-		outdated bool
+		missing string
+		edited  bool
+		err     error
 	}{
-		"an edit":              {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Format: "qcow2"}, outdated: true},
+		"an edit":              {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Format: "qcow2"}, edited: true},
 		"no edit":              {change: func(g *guest, _ *core.Protection) { g.edited = false }},
 		"a stale replica":      {change: func(_ *guest, p *core.Protection) { p.Spare.Complete = false }},
 		"it has started":       {change: func(g *guest, _ *core.Protection) { g.state = running }},
-		"it is about to start": {change: func(_ *guest, p *core.Protection) { p.Booted = true }},
 		"a namesake":           {change: func(_ *guest, p *core.Protection) { p.UUID = "other" }},
 		"another host's guest": {change: func(_ *guest, p *core.Protection) { p.Primary = "h2" }},
-		"an older image":       {disk: apiv1.DiskFile{Target: "vda", Newest: "/b", Defined: "/a"}},
-		"a deleted image":      {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Gone: true}, missing: "/a"},
-		"an unmounted share":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Error: "no file"}, missing: "/a"},
-		"a deleted volume":     {disk: apiv1.DiskFile{Target: "vda", Newest: "/dev/a", Gone: true}, missing: "/dev/a"},
-		"an inactive volume":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/dev/a", Error: "no file"}},
-		"a detached disk":      {disk: apiv1.DiskFile{Target: "vdb", Newest: "/b", Gone: true}, outdated: true},
-		"a deleted template":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "qcow2"}, missing: "/template"},
-		"a raw image":          {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "raw"}, outdated: true},
-		"an overlay":           {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "qcow2", Own: true}, outdated: true},
+		"a deleted image":      {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Gone: true}, missing: "/a", edited: true},
+		"an unmounted share":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/a", Error: "no file"}, missing: "/a", edited: true},
+		"a deleted volume":     {disk: apiv1.DiskFile{Target: "vda", Newest: "/dev/a", Gone: true}, missing: "/dev/a", edited: true},
+		"an inactive volume":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/dev/a", Error: "no file"}, edited: true},
+		"a detached disk":      {disk: apiv1.DiskFile{Target: "vdb", Newest: "/b", Gone: true}, edited: true},
+		"a deleted template":   {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "qcow2"}, missing: "/template", edited: true},
+		"a raw image":          {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "raw"}, edited: true},
+		"an overlay":           {disk: apiv1.DiskFile{Target: "vda", Newest: "/orphan", Format: "qcow2", Own: true}, edited: true},
+		"lost firmware state":  {change: func(g *guest, _ *core.Protection) { g.lostFirmware = "/v" }, missing: "/v", edited: true},
+		"a template that hangs": {
+			disk:    apiv1.DiskFile{Target: "vda", Newest: "/hung", Format: "qcow2"},
+			change:  func(_ *guest, p *core.Protection) { p.MissingImage = "/template" },
+			missing: "/template", edited: true, err: errInjected,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -120,14 +126,16 @@ func TestEditsAndMissingImagesOfAGuestThatIsOff(t *testing.T) {
 				})
 				w.define("web1", g)
 				s := core.State{Protections: map[string]core.Protection{"web1": p}}
-				check.Must(w.t, w.ReportDisks(w.t.Context(), s, "web1"))
-
-				missing := ""
-				for _, command := range w.proposed {
-					missing += command.MissingImage
+				if err := w.ReportDisks(w.t.Context(), s, "web1"); !errors.Is(err, c.err) {
+					w.t.Errorf("got %v, want %v", err, c.err)
 				}
-				if outdated := w.told(core.SpareFound); missing != c.missing || outdated != c.outdated {
-					w.t.Errorf("got the missing image %q and outdated = %t, want %q and %t", missing, outdated, c.missing, c.outdated)
+
+				var got core.Command
+				for _, command := range w.proposed {
+					got = command
+				}
+				if got.MissingImage != c.missing || got.Edited != c.edited || w.told(core.SpareFound) {
+					w.t.Errorf("got %+v, want a complete replica, the missing image %q and edited = %t", w.proposed, c.missing, c.edited)
 				}
 			})
 		})

@@ -58,7 +58,12 @@ func SettingsChanged(n *node.Node, p core.Protection, info virt.Info) bool {
 	return diskmirror.SettingsChanged(n, p, info)
 }
 
+// LostFirmware returns a file with the firmware state of a guest that is off that only its replica still has, or "".
+func LostFirmware(n *node.Node, p core.Protection, info virt.Info) string {
+	return diskmirror.LostFirmware(n, p, info)
+}
+
 // MissingBacking returns the backing file of a qcow2 image that is known not to exist, or "".
-func MissingBacking(ctx context.Context, path string) string {
+func MissingBacking(ctx context.Context, path string) (string, error) {
 	return bootcheck.MissingBacking(ctx, path)
 }

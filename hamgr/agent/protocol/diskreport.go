@@ -22,6 +22,7 @@ type DiskFinding struct {
 	RunsOlder bool   // it already runs from them
 	Replaced  bool   // somebody may have exchanged its images
 	Missing   string // the path of a missing image of a guest that is off
+	Edited    bool   // that guest has other settings than its replica
 }
 
 // DiskReport returns the command that tells the cluster of a finding, and whether the cluster needs to be told.
@@ -46,6 +47,7 @@ func DiskReport(node, name string, s core.State, found DiskFinding) (c core.Comm
 	}
 	if p.Phase == core.Off && s.Level() >= core.MissingImageLevel {
 		c.MissingImage = core.CleanText(found.Missing)
+		c.Edited = found.Edited || p.Edited && p.Transfer.Active() // A copy is noted before the cluster learns of its end.
 	}
-	return c, found.Warning != knownWarning || c.LeavesNewer || c.MissingImage != p.MissingImage
+	return c, found.Warning != knownWarning || c.LeavesNewer || c.MissingImage != p.MissingImage || c.Edited != p.Edited
 }

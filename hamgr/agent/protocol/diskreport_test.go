@@ -102,3 +102,30 @@ func TestReportOfAMissingImage(t *testing.T) {
 		}
 	}
 }
+
+func TestReportOfAnEdit(t *testing.T) {
+	for name, c := range map[string]struct {
+		level14, copying, known, found bool
+		want                           bool
+	}{
+		"an edit":           {found: true, want: true},
+		"that is known":     {known: true, found: true, want: true},
+		"it was undone":     {known: true},
+		"its copy is noted": {copying: true, known: true, want: true},
+		"another copy":      {copying: true},
+		"a host is older":   {level14: true, found: true},
+	} {
+		var p core.Protection
+		p.UUID, p.Phase, p.Edited = "u", core.Off, c.known
+		if c.copying {
+			p.Transfer.Host = "h2"
+		}
+		s := core.State{Protections: map[string]core.Protection{"g": p}}
+		if c.level14 {
+			s.Nodes = map[string]core.Node{"h2": {RunID: "x/14"}}
+		}
+		if got, needed := DiskReport("h1", "g", s, DiskFinding{Edited: c.found}); got.Edited != c.want || needed != (c.want != c.known) {
+			t.Errorf("%s: got edited = %t and needed = %t, want edited = %t", name, got.Edited, needed, c.want)
+		}
+	}
+}

@@ -18,6 +18,9 @@ func withSingleCopy(list []Problem, s core.State, p core.Protection, f Facts) []
 	replica := whyReplicaUnusable(s, p, f)
 	d := details{guest: p.Domain, host: p.Primary, cause: strings.Trim(own+"; "+replica, "; ")}
 	switch {
+	case d.cause == "" && p.Edited:
+		d.headline = p.Domain + " is off, and its latest settings are only on " + p.Primary
+		d.cause = "its replica on " + p.Spare.Node + " lacks an edit of its definition, UEFI variables or TPM state"
 	case d.cause == "":
 		return list
 	case own == "":

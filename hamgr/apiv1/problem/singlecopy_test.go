@@ -113,6 +113,10 @@ func TestUnusableDisksOfAGuestThatIsOff(t *testing.T) {
 			[]func(*site){deleted, func(x *site) { x.Spare = core.Spare{} }}, none + "its image /a is missing or unreadable " +
 				"on h1; no other host has its disks; make the image available again, or restore a backup",
 		},
+		"it was edited": {
+			[]func(*site){func(x *site) { x.Edited = true }}, "web1 is off, and its latest settings are only on h1: its replica " +
+				"on h2 lacks an edit of its definition, UEFI variables or TPM state; if this persists, run hamgr explain web1",
+		},
 		"a clean shutdown": {[]func(*site){stopping}, "routine: web1 has shut down: its last writes are being sent to h2"},
 		"nobody sends its last writes": {
 			[]func(*site){stopping, dead},

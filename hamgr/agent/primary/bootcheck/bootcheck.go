@@ -2,6 +2,7 @@
 package bootcheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,9 @@ const (
 	// autostartAttempts is how often autostart fails on missing images before it uses the replica. Their storage may
 	// come up after its host.
 	autostartAttempts = 3
+
+	// backingCall precedes the path of an image in the name of a storageid.Call.
+	backingCall = "the backing files of "
 )
 
 var errMissing = errors.New("is missing")
@@ -45,7 +49,7 @@ func Start(ctx context.Context, n *node.Node, p core.Protection, boot func() err
 	if err != nil || !p.Disks || info.UUID != p.UUID || !info.IsOff() {
 		return boot()
 	}
-	loss := findLoss(ctx, n, info)
+	loss := cmp.Or(findLoss(ctx, n, info), findFirmwareLoss(ctx, n, p, info))
 	if loss == nil {
 		return boot()
 	}
@@ -112,13 +116,32 @@ func findLoss(ctx context.Context, n *node.Node, info virt.Info) error {
 	return nil
 }
 
-// MissingBacking returns the backing file of a qcow2 image that is known not to exist, or "".
-func MissingBacking(ctx context.Context, path string) string {
-	if !filepath.IsAbs(path) {
-		return ""
+// findFirmwareLoss is findLoss for firmware state that a complete replica still has. Its error is not errMissing, because
+// libvirt would boot the guest with an empty state, which would then replace that of the replica.
+func findFirmwareLoss(ctx context.Context, n *node.Node, p core.Protection, info virt.Info) error {
+	if !p.StartsBesideCompleteReplica() {
+		return nil
 	}
-	missing, _ := storageid.Once(ctx, diskTimeout, "read "+path, func() (string, error) { return findMissing(path, false) })
-	return missing
+	path, _ := storageid.Once(ctx, diskTimeout, "examine the firmware state of "+p.Domain, func() (string, error) {
+		return diskmirror.LostFirmware(n, p, info), nil
+	})
+	if path == "" {
+		return nil
+	}
+	return fmt.Errorf("%s is missing on %s", path, n.Name)
+}
+
+// MissingBacking returns the backing file of a qcow2 image that is known not to exist, or "". It may be called
+// regularly, because storage that hangs blocks only one thread for each image.
+func MissingBacking(ctx context.Context, path string) (string, error) {
+	if !filepath.IsAbs(path) {
+		return "", nil
+	}
+	missing, err := storageid.Call(ctx, backingCall+path, func() (string, error) { return findMissing(path, false) })
+	if errors.Is(err, fs.ErrPermission) { // With root_squash, only QEMU's user may have access.
+		return "", nil
+	}
+	return missing, err
 }
 
 // findMissing reads what QEMU reads first of an image and of its backing files, and returns the one that does not exist.

@@ -2,6 +2,7 @@ package bootcheck
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,6 +26,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/health/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/durable"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/volume"
@@ -281,8 +284,45 @@ func TestMissingBacking(t *testing.T) {
 	t.Chdir(dir)
 	check.Must(t, os.WriteFile("image", qcow2.Header{BackingFile: dir + "/gone"}.Bytes(), 0o600))
 	for path, want := range map[string]string{dir + "/image": dir + "/gone", "rbd:pool/image": "", "image": ""} {
-		if got := MissingBacking(t.Context(), path); got != want {
-			t.Errorf("%s: got %q, want %q", path, got, want)
+		if got, err := MissingBacking(t.Context(), path); got != want || err != nil {
+			t.Errorf("%s: got %q and %v, want %q", path, got, err, want)
 		}
+	}
+}
+
+func TestImageThatHangsIsNotReadAgain(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "image")
+	synctest.Test(t, func(t *testing.T) {
+		answer := make(chan bool)
+		defer close(answer)
+		_, _ = storageid.Call(t.Context(), backingCall+path, func() (bool, error) { return <-answer, nil })
+		if got, err := MissingBacking(t.Context(), path); got != "" || !errors.Is(err, storageid.ErrStalled) {
+			t.Errorf("got %q and %v, want %v", got, err, storageid.ErrStalled)
+		}
+	})
+}
+
+func TestGuestWithoutItsFirmwareStateStartsFromItsReplica(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	variables := s.image + ".vars"
+	info, err := s.node.Libvirt.Inspect(t.Context(), "g1")
+	check.Must(t, err)
+	conn, err := s.domain.DomainGetConnect()
+	check.Must(t, err)
+	defer conn.Close()
+	redefined, err := conn.DomainDefineXML(strings.Replace(info.XML, "</os>",
+		`<loader readonly="yes" type="pflash">/code</loader><nvram>`+variables+"</nvram></os>", 1))
+	check.Must(t, err)
+	defer redefined.Free()
+	defer redefined.UndefineFlags(libvirt.DOMAIN_UNDEFINE_KEEP_NVRAM)
+
+	record := durable.Record[map[string]json.RawMessage](s.node.NoteOf("images", uuid))
+	note, _, err := record.Load()
+	check.Must(t, err)
+	note["settings"] = fmt.Appendf(nil, `{"firmware":[{"path":%q,"inode":1}]}`, variables)
+	check.Must(t, record.Store(note))
+
+	if err := s.start(nil); s.booted || !s.guest().BootsSpare("h2") {
+		t.Errorf("got %v and booted = %t, want a start on h2", err, s.booted)
 	}
 }

@@ -103,7 +103,9 @@ func (o OffImages) Check(ctx context.Context) error {
 		return err
 	}
 	now := ObserveOff(o.disks).note
-	if !slices.Equal(now.Images, o.note.Images) || !slices.Equal(now.Ctimes, o.note.Ctimes) || anyChanged(o.note.Settings.Firmware) {
+	differs := func(i imageStat) bool { return i != imageAt(i.Target, i.Path) } // A deleted file must not be sent as empty.
+	if !slices.Equal(now.Images, o.note.Images) || !slices.Equal(now.Ctimes, o.note.Ctimes) ||
+		slices.ContainsFunc(o.note.Settings.Firmware, differs) {
 		return errImagesChanged
 	}
 	return nil

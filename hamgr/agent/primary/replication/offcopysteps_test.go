@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary/diskmirror"
@@ -230,7 +231,7 @@ func TestOldReplicaIsWithdrawnBeforeATransfer(t *testing.T) {
 		want                        error
 	}{
 		"another image":       {true, true, false, core.ErrWrongPhase},
-		"other settings":      {true, false, true, core.ErrWrongPhase},
+		"other settings":      {true, false, true, nil},
 		"the same image":      {true, false, false, nil},
 		"a replica with gaps": {false, true, false, nil},
 	} {
@@ -252,6 +253,21 @@ func TestOldReplicaIsWithdrawnBeforeATransfer(t *testing.T) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
 		})
+	}
+}
+
+func TestLostFirmwareStateIsNotCopied(t *testing.T) {
+	s := siteWithTransfer(t)
+	s.Edit("g1", func(p *core.Protection) { p.Spare = core.Spare{Node: "h2", Complete: true} })
+	variables := filepath.Join(t.TempDir(), "VARS.fd")
+	check.Must(t, os.WriteFile(variables, nil, 0o600))
+	c := s.attempt(t.Context())
+	c.info.Domain = &libvirtxml.Domain{OS: &libvirtxml.DomainOS{NVRam: &libvirtxml.DomainNVRam{NVRam: variables}}}
+	check.Must(t, diskmirror.ObserveOff([]image.Disk{s.disk}).WithSettings(c.info).Record(s.node, offUUID, "first"))
+
+	check.Must(t, os.Remove(variables))
+	if err := c.prepare([]image.Disk{s.disk}); !errors.Is(err, errFirmwareLost) {
+		t.Errorf("got %v, want %v", err, errFirmwareLost)
 	}
 }
 
