@@ -129,6 +129,12 @@ class Drain(unittest.TestCase):
         self.assertRegex(commands["hamgr_drained"], r"'json'\] \+ hamgr_drain_flags \+ hamgr_consent_flags }}")
         self.assertNotIn("--until-restart", commands["hamgr_drained"])
 
+    def test_no_drain_is_unlimited(self):
+        for name in ("reboot.yml", "restart.yml"):
+            playbook = (pathlib.Path(__file__).resolve().parents[1] / "roles/hamgr/tasks" / name).read_text()
+            drains = [task for task in playbook.split("- name:") if "--yes" in task and "--until-restart" in task]
+            self.assertEqual(["consent_flags" in task for task in drains], [True], name)
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -15,7 +15,9 @@ var configurationIntro = []string{
 	"A dot in a name on this page stands for nesting, and `[]` for an item of a list.",
 	"Run `hamgr serve --check` to validate the file. Each key below says how a change is applied. For a reload, run " +
 		"`systemctl reload hamgr`, which does not affect the guests. For a restart, run " +
-		"`hamgr drain --until-restart && systemctl restart hamgr` on one host at a time, unless the key says otherwise.",
+		"`hamgr drain --until-restart && systemctl restart hamgr` on one host at a time, unless the key says otherwise. " +
+		"With only two hosts, the guests have no replica meanwhile, so a script must add `--allow-no-replica=GUEST` " +
+		"to the drain for each.",
 }
 
 const configurationExample = `second_addr: 192.168.1.11

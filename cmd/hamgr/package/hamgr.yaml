@@ -3,8 +3,9 @@
 # To apply a change, run "hamgr config reload" or "systemctl reload hamgr". If that reports settings that need a
 # restart, run this on one host at a time:
 #   hamgr drain --until-restart && systemctl restart hamgr
-# That includes heartbeat.min_timeout and heartbeat.reboot_delay. To change port or another heartbeat key, stop hamgr on
-# all nodes, edit every file, and start hamgr again. Protected guests are unreachable meanwhile.
+# With only two hosts, the guests have no replica meanwhile, so a script must add --allow-no-replica=GUEST for each.
+# A restart applies heartbeat.min_timeout and heartbeat.reboot_delay too. To change port or another heartbeat key,
+# stop hamgr on all nodes, edit every file, and start hamgr again. Protected guests are unreachable meanwhile.
 
 # --- Common settings ------------------------------------------------------------------------------------------------
 

@@ -110,6 +110,7 @@
         - name: Let the host return to service after its reboot
           ansible.builtin.shell: >-
             hamgr undrain {{ hamgr_here | quote }} && hamgr drain --until-restart --yes --timeout {{ hamgr_patience | int }}s
+            {{ hamgr_consent_flags | map('quote') | join(' ') }}
           changed_when: true
           when: not hamgr_reboot_solo | bool
 

@@ -31,8 +31,17 @@
     - name: Move the host's guests away
       when: not hamgr_upgraded | bool or hamgr_need_restart | intersect(hamgr_directories) | length > 0
       block:
+        - name: Ask the leader for the plan of the drain
+          ansible.builtin.command: hamgr drain --until-restart --dry-run -o json
+          register: hamgr_shown
+          until: hamgr_shown.rc == 0
+          retries: 5
+          delay: 2
+          changed_when: false
+
         - name: Drain the host
-          ansible.builtin.command: hamgr drain --until-restart --yes
+          ansible.builtin.command:
+            argv: "{{ ['hamgr', 'drain', '--until-restart', '--yes'] + hamgr_shown.stdout | from_json | hamgr.hamgr.reboot_consent_flags }}"
           changed_when: true
       rescue:
         - name: Undrain the host

@@ -59,14 +59,14 @@ you repeat the command with that flag.
 The command waits until the host is empty and the guests are protected again, even while a seed fails or no host is
 suitable. If you interrupt it, the drain continues; hamgr undrain cancels it.
 
-The hamgr service uses --until-restart --yes when the host shuts down. Unless it asks on a terminal, or you pass
---only-allowed or an --allow flag, a drain with --until-restart is not limited to its plan once it has begun.`,
+The hamgr service uses --until-restart --yes when the host shuts down. Such a drain is not limited to its plan, unless
+you add --only-allowed or an --allow flag.`,
 		Example: `  hamgr drain h1 --dry-run
   hamgr drain h1`,
 		ValidArgsFunction: a.CompleteNodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			// A drain during shutdown runs unattended. It is not limited, because the guests must leave anyway.
-			unattended := q.UntilRestart && !dryRun && !command.Interactive(cmd) && !allowed.isSet()
+			unattended := q.UntilRestart && !dryRun && command.Yes(cmd) && !allowed.isSet()
 			requesting := cmd.Context()
 			if unattended { // The guests cannot shut down while this command waits for a daemon that hangs.
 				var cancel func()
@@ -85,7 +85,7 @@ The hamgr service uses --until-restart --yes when the host shuts down. Unless it
 				Drain: r.Node, UntilRestart: q.UntilRestart, NoSeed: q.NoSeed, KeepStopped: q.KeepStopped,
 				Allowed: allowed.consent(),
 			}
-			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended && command.Yes(cmd))
+			noPlan := a.planDrain(cmd.Context(), &r, s, work, unattended)
 			if !unattended {
 				r.Consent = allowed.consentTo(r.Plan)
 			}

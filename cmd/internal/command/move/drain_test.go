@@ -46,10 +46,10 @@ func TestDrainUntilRestart(t *testing.T) {
 
 func TestShutdownDoesNotAskTheLeaderForTheWholeStatus(t *testing.T) {
 	for args, want := range map[string]string{
-		"drain --until-restart":    "[host= local]",
-		"drain h1 --until-restart": "[host=h1 local]",
-		"drain h1":                 "[ ]",
-		"drain h1 --wait=false":    "[ local]",
+		"drain --until-restart -y":    "[host= local]",
+		"drain h1 --until-restart -y": "[host=h1 local]",
+		"drain h1":                    "[ ]",
+		"drain h1 --wait=false":       "[ local]",
 	} {
 		n := newNode(t)
 		n.Answers["POST /v1/nodes/h1/drain"] = []any{map[string]any{}}

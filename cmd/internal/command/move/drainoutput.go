@@ -28,9 +28,6 @@ func (a *app) printDrainPlan(ctx context.Context, r drainResult, noPlan error) e
 // confirmDrain prints the plan. It asks before any harm, and on a terminal before it drains a host that was not named.
 func (a *app) confirmDrain(cmd *cobra.Command, r drainResult, allowed allowance, noPlan error) error {
 	showPlans(a.ErrOut, r.Plan)
-	if noPlan != nil && r.Consent == nil && !command.Yes(cmd) { // The leader would not limit this drain either.
-		return apiv1.Failure(apiv1.AsError(noPlan).Code, "try again, or pass --yes to accept any effects", "%v", noPlan)
-	}
 	if noPlan != nil {
 		a.Warnf("%v", noPlan)
 	}

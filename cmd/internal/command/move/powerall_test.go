@@ -272,7 +272,7 @@ func TestShutdownDoesNotWaitForAHungDaemon(t *testing.T) {
 	t.Cleanup(hung.Close)
 	ctx, cancel := context.WithTimeout(t.Context(), apiv1.CallTimeout/2)
 	defer cancel()
-	code := run(ctx, []string{"drain", "h1", "--until-restart", "--url", hung.URL}, io.Discard, io.Discard)
+	code := run(ctx, []string{"drain", "h1", "--until-restart", "--yes", "--url", hung.URL}, io.Discard, io.Discard)
 	if code == 0 || ctx.Err() != nil {
 		t.Errorf("got exit code %d and %v, want a failure before the client's own timeout", code, ctx.Err())
 	}
