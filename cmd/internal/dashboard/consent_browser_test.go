@@ -47,6 +47,9 @@ func promisesOnlyTheCopiesOfThePlan(t *testing.T, open opener) {
 		x := open(c, desk, "#host/h1")
 		x.click("#drain")
 		x.untilText("dialog .progress", k.want)
+		if k.hosts == 2 {
+			x.untilText("dialog .harmful", k.want)
+		}
 		x.click("#do")
 		x.untilText(".subject .state", "drain")
 		c.do(func() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,7 +23,23 @@ func (a *app) askForPlan(ctx context.Context, w apiv1.Work) ([]core.GuestPlan, e
 		cause := apiv1.AsError(err)
 		return nil, apiv1.Failure(cause.Code, cause.Advice, "cannot predict the effects: %s", cause.Message)
 	}
+	a.markLostReplicas(ctx, plans)
 	return plans, nil
+}
+
+// markLostReplicas sets NoReplica for each stopped guest whose disks would have only one copy after its move. The leader
+// sets it only for running guests. If the status is unknown, a guest counts as having disks.
+func (a *app) markLostReplicas(ctx context.Context, plans []core.GuestPlan) {
+	status := sync.OnceValues(func() (apiv1.Status, error) { return a.Status(ctx) })
+	for i, p := range plans {
+		if !p.Off || p.To == p.From || p.Backup != "" || p.Stays != "" {
+			continue
+		}
+		s, _ := status() // After an error, it has no guests.
+		if guest, err := s.Guest(p.Domain); err != nil || guest.Disks {
+			plans[i].NoReplica = "no other host can take its replica"
+		}
+	}
 }
 
 // addNoSeedFlag adds --no-seed to a command that moves replicas.

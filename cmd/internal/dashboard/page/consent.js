@@ -2,9 +2,13 @@
 
 import {post} from './api.js';
 import {h, say} from './dom.js';
+import {findGuest} from './store.js';
 import {listed, many, ours} from './words.js';
 
 const harmOf = (g) => ({no_replica: Boolean(g.no_replica && !g.stays), reboot: Boolean(g.reboot)});
+
+// movesDisks reports whether a guest takes disks to another host. One that is not known yet counts as having some.
+const movesDisks = (g) => g.to !== g.from && Boolean((findGuest(g.domain) ?? {disks: true}).disks);
 
 function describe(g) {
   const harm = harmOf(g);
@@ -16,7 +20,7 @@ function describe(g) {
   if (g.off && g.backup && g.to !== g.from)
     return {tone: 'good', text: say`${g.domain} stays off, and has only one up-to-date copy until its replica on ${g.backup} is complete.`};
   if (g.off && g.backup) return {tone: 'good', text: say`${g.domain} stays off, with its replica on ${g.backup}.`};
-  if (g.off) return {tone: 'warn', text: say`${g.domain} stays off, and will have no up-to-date replica.`};
+  if (g.off) return {tone: 'warn', harmful: movesDisks(g), text: say`${g.domain} stays off, and will have no up-to-date replica.`};
   const reboot = g.reboot ? say`${g.domain} will be rebooted: ${ours(g.reboot)}. ` : [];
   const bound = g.exposure_at_least ? 'at least' : 'about';
   const exposure = g.exposure_s ? ` It will have none for ${bound} ${g.exposure_s} s.` : '';
