@@ -79,6 +79,9 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definiti
 		return apiv1.Failure(apiv1.CodeRefused, "if the guest is meant to have it, pass --trust-definition",
 			"%s was not restored, because a modified backup could use this access to take over the host", j.guest)
 	}
+	if err := j.rollback.planMove(cmd.Context()); err != nil {
+		return err
+	}
 	var questions []string
 	if j.rollback != nil {
 		questions = append(questions, j.rollback.question(b, plan))
@@ -95,6 +98,9 @@ func (j *backupJob) confirm(cmd *cobra.Command, b archive.Backup, plan *definiti
 	}
 	if len(questions) == 0 {
 		return nil
+	}
+	if j.rollback != nil && command.Interactive(cmd) {
+		return j.rollback.visit.Confirm(cmd, strings.Join(questions, " "))
 	}
 	return command.ConfirmOrYes(cmd, "pass --yes to confirm", "%s", strings.Join(questions, " "))
 }

@@ -35,6 +35,7 @@ type rollback struct {
 	order    core.Order
 	places   map[string]image.Place // of the guest's own images on this host, by target
 	moveTo   string                 // this host, if the guest runs on another one
+	visit    move.Visit             // the move to that host
 	from     definition.FromBackup
 	plan     *definition.RestorePlan // the plan that is installed
 	stopping bool                    // the guest was running, and was asked to shut down
@@ -72,7 +73,7 @@ func (r *rollback) prepare(
 
 	r.plan = confirmed
 	if r.moveTo != "" {
-		if err := r.steps().MoveGuest(ctx, r.guest, r.moveTo, r.timeout); err != nil {
+		if err := r.moveHere(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -98,6 +99,19 @@ func (r *rollback) prepare(
 
 	r.plan.TakePlaces(r.places)
 	return r.plan, r.stop(ctx, images)
+}
+
+// moveHere carries out the confirmed move. The guest may have moved, or lost its replica, while the disks were copied.
+func (r *rollback) moveHere(ctx context.Context) error {
+	copying, cancel := r.WithCopyTimeout(ctx, r.guest, r.timeout, nil)
+	defer cancel()
+	if err := r.WaitProtected(copying, r.guest, r.timeout); err != nil {
+		return err
+	}
+	if p, err := r.GuestStatus(ctx, r.guest); err != nil || p.Primary == r.moveTo {
+		return err
+	}
+	return r.steps().Visit(ctx, r.visit)
 }
 
 // outputs says which images are restored beside the guest's own. r may be nil.

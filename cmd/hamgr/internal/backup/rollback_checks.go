@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/cmd/internal/command/move"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -125,6 +126,15 @@ func (r *rollback) cannotStart(why error) error {
 		"%s was not rolled back, because the backup could not start on this host: %s", r.guest, printable(why.Error()))
 }
 
+// planMove prints what the move to this host would do to the guest, if it needs one. r may be nil.
+func (r *rollback) planMove(ctx context.Context) error {
+	if r == nil || r.moveTo == "" {
+		return nil
+	}
+	r.visit = move.Visit{Guest: r.guest, To: r.moveTo, Limit: r.timeout}
+	return r.steps().PlanVisit(ctx, &r.visit)
+}
+
 // question prints what the rollback would change in the guest's definition, and returns the text to confirm.
 func (r *rollback) question(b archive.Backup, plan *definition.RestorePlan) string {
 	if differences := plan.Differences(); len(differences) > 0 {
@@ -139,10 +149,10 @@ func (r *rollback) question(b archive.Backup, plan *definition.RestorePlan) stri
 				r.guest, printable(target), r.disks)
 		}
 	}
-	move := ""
+	moves := ""
 	if r.moveTo != "" {
-		move = "move to " + r.moveTo + ", "
+		moves = "move to " + r.moveTo + ", "
 	}
 	return fmt.Sprintf("%s will %sshut down and go back to %s. Its current disks are kept.",
-		r.guest, move, b.Time.Format(time.RFC3339))
+		r.guest, moves, b.Time.Format(time.RFC3339))
 }

@@ -242,3 +242,33 @@ func TestRollbackStopsIfTheGuestHasMovedMeanwhile(t *testing.T) {
 		t.Errorf("got %v, want a refusal to install the backup on h1", err)
 	}
 }
+
+func TestRollbackMovesTheGuestOnlyAsPlanned(t *testing.T) {
+	h := newRollbackHost(t)
+	p := &h.status.Protections[0]
+	p.Phase, p.Primary, p.Backup = core.Protected, "h2", "h1"
+	plan := core.GuestPlan{Domain: "web1", From: "h2", To: "h1", Backup: "h2", Reboot: "VMDK"}
+	var requests []apiv1.FailoverRequest
+	for route, answer := range map[string]func(*http.Request) any{
+		"POST /v1/plan":                       func(*http.Request) any { return []core.GuestPlan{plan} },
+		"GET /v1/health":                      func(*http.Request) any { return apiv1.Health{Settled: true} },
+		"GET /v1/protections/web1":            func(*http.Request) any { return apiv1.GuestOf(*p) },
+		"GET /v1/protections/web1/definition": func(*http.Request) any { return web1On(h.image) },
+	} {
+		h.mux.HandleFunc(route, func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(answer(r)) })
+	}
+	h.mux.HandleFunc("POST /v1/protections/web1/failover", func(w http.ResponseWriter, r *http.Request) {
+		var q apiv1.FailoverRequest
+		_ = json.NewDecoder(r.Body).Decode(&q)
+		requests = append(requests, q)
+		w.WriteHeader(http.StatusBadRequest)
+	})
+
+	h.rollBack("", "web1 will be rebooted on h1 (VMDK)", "pass --yes")
+	h.rollBack("--yes", "web1 will be rebooted on h1 (VMDK)")
+	plan.Stays = "h1 is drained"
+	h.rollBack("--yes", "web1 cannot move to h1: h1 is drained")
+	if len(requests) != 1 || requests[0].Consent == nil || requests[0].Consent.For("web1") != (core.Harm{Sync: true, Reboot: true}) {
+		t.Errorf("got the requests %+v, want one that accepts only the reboot", requests)
+	}
+}
