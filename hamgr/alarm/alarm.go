@@ -160,7 +160,7 @@ const (
 	Protected = "hamgr.protection.protected"
 	// The guest is protected, but copies of its incoming packets do not reach the backup host, other hosts cannot
 	// reach the guest, one of its disks is full, it is being throttled, another program has left its file systems frozen,
-	// or (in restart mode) the backup host could not boot it now.
+	// it has a risk that nobody has accepted, or (in restart mode) the backup host could not boot it now.
 	// Action: Run `hamgr status GUEST` for the reason and a fix.
 	Degraded = "hamgr.protection.degraded"
 	// Guests of one anti-affinity group share a host, or would after one failure.

@@ -7,12 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
-	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -30,60 +32,44 @@ func (f *fixture) inCluster(t *testing.T, edit func(*core.Protection)) *clustert
 	return cluster
 }
 
-// finishReports waits for the session's background work.
-func (f *fixture) finishReports() {
-	f.link.abort(context.Canceled)
-	f.link.workers.Wait()
+// define gives the running guest these devices.
+func (f *fixture) define(t *testing.T, devices string) {
+	domain, err := guestxml.Parse("<domain><devices>" + devices + "</devices></domain>")
+	check.Must(t, err)
+	f.link.changed.Store(domain)
 }
 
-func TestAddedNetworkNeedsConsent(t *testing.T) {
-	for name, c := range map[string]struct {
-		known             core.Protection
-		setting           []string
-		network           string
-		refusal, recorded string
-	}{
-		"added": {
-			known:   core.Protection{NetworksHost: "h1", OwnNetworks: "default2", Accept: []string{core.RiskClock}},
-			network: "default", refusal: "hamgr protect g1 --accept clock,local-network; the network default is local",
-			recorded: "default2 on h1",
-		},
-		"known": {
-			known: core.Protection{NetworksHost: "h1", OwnNetworks: "a, default"}, network: "default", recorded: "default on h1",
-		},
-		"accepted": {
-			known:   core.Protection{NetworksHost: "h1", Accept: []string{core.RiskLocalNetwork}},
-			network: "default", recorded: "default on h1",
-		},
-		"accepted by the host": {
-			known: core.Protection{NetworksHost: "h1"}, setting: []string{core.RiskLocalNetwork},
-			network: "default", recorded: "default on h1",
-		},
-		"after an upgrade": {network: "default", recorded: "default on h1"},
-		"after a failover": {
-			known: core.Protection{NetworksHost: "h2", OwnNetworks: "default"}, network: "default", recorded: "default on h1",
-		},
-		"unreadable": {known: core.Protection{NetworksHost: "h1", OwnNetworks: "gone"}, network: "gone", recorded: "gone on h1"},
-	} {
-		f := newFixture(t, core.Buffer)
-		f.useTestDriver(t)
-		f.link.node.SetAccepted(c.setting)
-		cluster := f.inCluster(t, func(p *core.Protection) {
-			p.Accept, p.OwnNetworks, p.NetworksHost = c.known.Accept, c.known.OwnNetworks, c.known.NetworksHost
-		})
-		if got := f.link.networksAreDue(); got != (c.known.NetworksHost != "h1") {
-			t.Errorf("%s: got a due report: %t", name, got)
-		}
-		domain, err := guestxml.Parse("<domain><devices>" + onNetwork(c.network) + "</devices></domain>")
-		check.Must(t, err)
+func wantRisk(t *testing.T, when string, problem *cause, want string) {
+	t.Helper()
+	if got := problem.get(); (got == "") != (want == "") || !strings.HasSuffix(got, want) {
+		t.Errorf("%s: got %q, want %q", when, got, want)
+	}
+}
 
-		err = f.link.checkAdditions(virt.Info{Domain: domain}, nil)
-		if (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
-			t.Errorf("%s: got %v, want %q", name, err, c.refusal)
-		}
-		f.finishReports()
-		if p := cluster.Guest("g1"); p.OwnNetworks+" on "+p.NetworksHost != c.recorded {
-			t.Errorf("%s: got the record %q on %q, want %s", name, p.OwnNetworks, p.NetworksHost, c.recorded)
+func TestLocalNetworkDegradesTheGuestUntilItIsAccepted(t *testing.T) {
+	f := newFixture(t, core.Buffer)
+	f.useTestDriver(t)
+	cluster := f.inCluster(t, func(p *core.Protection) { p.Accept = []string{core.RiskHooks} })
+	w := riskWatch{link: f.link, problem: &f.degraded.unaccepted, began: time.Now().Add(time.Hour)}
+	const command = "run hamgr protect g1 --accept hooks,local-network"
+	for _, step := range []struct {
+		name, devices, accept, setting, want, recorded string
+	}{
+		{name: "without a network"},
+		{name: "added", devices: onNetwork("default"), want: command, recorded: "default"},
+		{name: "unreadable", devices: onNetwork("gone"), want: command, recorded: "default"},
+		{name: "accepted", devices: onNetwork("default"), accept: core.RiskLocalNetwork, recorded: "default"},
+		{name: "only recorded", devices: onNetwork("default"), want: command, recorded: "default"},
+		{name: "accepted by the host", devices: onNetwork("default"), setting: core.RiskLocalNetwork, recorded: "default"},
+		{name: "removed"},
+	} {
+		f.define(t, step.devices)
+		f.link.node.SetAccepted([]string{step.setting})
+		cluster.Edit("g1", func(p *core.Protection) { p.Accept = strings.Fields(core.RiskHooks + " " + step.accept) })
+		w.update()
+		wantRisk(t, step.name, w.problem, step.want)
+		if got := cluster.Guest("g1").OwnNetworks; got != step.recorded || f.link.ctx.Err() != nil {
+			t.Errorf("%s: got the record %q and %v, want %q and a running session", step.name, got, f.link.ctx.Err(), step.recorded)
 		}
 	}
 }
@@ -93,18 +79,16 @@ func TestNetworksAreReportedOnlyWhenNeeded(t *testing.T) {
 	for _, upgraded := range []bool{true, false} {
 		f := newFixture(t, core.Buffer)
 		f.useTestDriver(t)
-		cluster := f.inCluster(t, func(p *core.Protection) { p.NetworksHost = map[bool]string{true: "h1"}[upgraded] })
+		cluster := f.inCluster(t, func(p *core.Protection) { p.OwnNetworks = map[bool]string{false: "removed"}[upgraded] })
 		if !upgraded {
 			old := core.Node{Name: "h3", ID: "h3", Addr: "10.0.0.3", RunID: fmt.Sprint("old/", core.MinLevel)}
 			check.Must(t, cluster.Propose(t.Context(), core.Command{Kind: core.RegisterNode, Node: &old}))
 		}
-		domain, err := guestxml.Parse("<domain/>")
-		check.Must(t, err)
+		f.define(t, "")
 		counted := &countingCluster{Cluster: cluster}
 		f.link.node.Cluster = counted
-		check.Must(t, f.link.checkAdditions(virt.Info{Domain: domain}, nil))
-		if f.finishReports(); counted.proposals > 0 || f.link.networksAreDue() {
-			t.Errorf("upgraded: %t: got %d reports, or one that is due", upgraded, counted.proposals)
+		if (&riskWatch{link: f.link, problem: &cause{}}).update(); counted.proposals > 0 {
+			t.Errorf("upgraded: %t: got %d reports, want none", upgraded, counted.proposals)
 		}
 	}
 }
@@ -119,57 +103,101 @@ func (c *countingCluster) Propose(context.Context, core.Command) error {
 	return nil
 }
 
-func TestLocalNetworkWithoutConsentGetsNoSession(t *testing.T) {
+func TestLocalNetworkDoesNotPreventASession(t *testing.T) {
 	f := sessionOfDefinedGuest(t, "kvm")
-	h := f.link.node.Libvirt
 	f.inCluster(t, func(p *core.Protection) { p.NetworksHost = "h1" })
 	check.Must(t, f.inspectGuest())
-	w, err := newDefinitionWatcher(f.link, f.guest.Changes, &f.degraded.outdated, false)
-	check.Must(t, err)
-	check.Must(t, h.Define(t.Context(), strings.Replace(f.link.info.XML, "<devices>", "<devices>"+onNetwork("default"), 1)))
-
-	const want = "--accept local-network"
-	if _, err := f.prepareGuest(); !strings.Contains(fmt.Sprint(err), want) {
-		t.Errorf("got %v at the start of a session, want %q", err, want)
+	xml := strings.Replace(f.link.info.XML, "<devices>", "<devices>"+onNetwork("default"), 1)
+	check.Must(t, f.link.node.Libvirt.Define(t.Context(), xml))
+	if _, err := f.prepareGuest(); strings.Contains(fmt.Sprint(err), "local-network") {
+		t.Errorf("got %v, want no refusal of the network", err)
 	}
-	if err := w.update(); err == nil || !strings.Contains(fmt.Sprint(context.Cause(f.link.ctx)), want) {
-		t.Errorf("got %v during a session, want its end with %q", err, want)
+	f.link.abort(context.Canceled)
+	watchRisks(f.link, nil, &f.degraded.unaccepted) // It returns when its session ends.
+}
+
+func TestUnacceptedRiskIsReportedAsDegradation(t *testing.T) {
+	f := newFixture(t, core.Buffer)
+	for _, step := range []struct {
+		cause string
+		want  core.Kind
+	}{{"a risk", core.Degraded}, {"", core.FullyProtected}} {
+		f.degraded.unaccepted.set(step.cause)
+		f.cluster.reported = nil
+		if f.degraded.report(f.cluster.policy, ""); len(f.cluster.reported) != 1 || f.cluster.reported[0] != step.want {
+			t.Errorf("%q: got %v, want %s", step.cause, f.cluster.reported, step.want)
+		}
+	}
+	if got := (problems{unaccepted: "a risk"}).resolved("h2"); !strings.Contains(got, "consent") {
+		t.Errorf("got %q, want the end of the risk", got)
 	}
 }
 
-func TestAddedDeviceNeedsConsent(t *testing.T) {
+func TestMissingAgentIsARiskOnlyAfterItsTime(t *testing.T) {
+	const agent = "<channel type='unix'><target type='virtio' name='org.qemu.guest_agent.0' state='%s'/></channel>"
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		cluster := f.inCluster(t, func(*core.Protection) {})
+		w := riskWatch{link: f.link, problem: &cause{}, began: time.Now()}
+		for _, step := range []struct {
+			after       time.Duration
+			mode        core.Mode
+			state, want string
+		}{
+			{agentPatience - 1, core.Buffer, "disconnected", ""},
+			{1, core.Buffer, "disconnected", "--accept clock"},
+			{0, core.ModeRestart, "disconnected", ""},
+			{0, core.Buffer, "connected", ""},
+			{time.Minute, core.Buffer, "disconnected", ""},
+		} {
+			time.Sleep(step.after)
+			cluster.Edit("g1", func(p *core.Protection) { p.Mode = step.mode })
+			f.define(t, fmt.Sprintf(agent, step.state))
+			w.networksOf = f.link.changed.Load() // The fixture has no libvirt.
+			w.update()
+			wantRisk(t, fmt.Sprint(step), w.problem, step.want)
+		}
+	})
+}
+
+func TestDiskRisksNeedNoRecord(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a.raw")
 	check.Must(t, os.WriteFile(file, nil, 0o600))
-	had := func(target, path string) core.Order {
-		return core.Order{Disks: true, Origins: map[string]core.Origin{target: {Path: path}}}
+	examine := func(_ context.Context, path string) (storageid.Encryption, error) {
+		switch path {
+		case file, "/dev/null":
+			return storageid.Unencrypted, nil
+		case "/hung":
+			return storageid.Encrypted, os.ErrDeadlineExceeded
+		}
+		return storageid.Encrypted, nil
 	}
-	const lun, rbd = "/dev/null", "rbd:pool/a"
 	for name, c := range map[string]struct {
-		known       core.Order
-		path        string
-		copy, risky bool
+		path, want           string
+		file, copy, recorded bool
 	}{
-		"a device":        {known: had("vda", file), path: lun, risky: true},
-		"a network disk":  {known: had("vda", file), path: rbd, risky: true},
-		"the first disk":  {path: lun, risky: true},
-		"a replacement":   {known: had("vdb", file), path: lun, risky: true},
-		"a file":          {known: had("vda", file), path: file},
-		"a known device":  {known: had("vdb", lun), path: lun},
-		"without origins": {known: core.Order{Disks: true}, path: lun},
-		"a copy of hamgr": {known: had("vda", file), path: lun, copy: true},
+		"a device":               {path: "/dev/null", want: core.RiskBlockDevice},
+		"a network disk":         {path: "rbd:pool/a", want: core.RiskBlockDevice},
+		"it can be renamed":      {path: file},
+		"a file that hangs":      {path: "/hung", file: true},
+		"a copy of hamgr":        {path: "/dev/null", copy: true},
+		"encrypted":              {path: "/crypt", file: true, want: core.RiskUnencrypted},
+		"encrypted and recorded": {path: "/crypt", file: true, recorded: true},
 	} {
-		origins := map[string]core.Origin{"vdb": {Path: c.path}}
+		known := core.Order{Disks: true, Origins: map[string]core.Origin{"vdb": {Path: c.path}}}
+		origins := known.Origins
 		if c.copy {
 			origins = nil
 		}
-		volumes := []image.Disk{{Target: "vdb", Image: image.Image{Path: c.path}}}
-		got := addedDevices(t.Context(), c.known, origins, volumes)
-		if (len(got) > 0) != c.risky || c.risky && got[0].Code != core.RiskBlockDevice {
-			t.Errorf("%s: got %q, want a risk: %t", name, got, c.risky)
+		if c.recorded {
+			known.Encrypted = []string{"vdb"}
 		}
-	}
-	stalled := []image.Disk{{Target: "vdb", File: true, Image: image.Image{Path: "/not/mounted"}}}
-	if got := addedDevices(t.Context(), core.Order{}, map[string]core.Origin{"vdb": {Path: "/not/mounted"}}, stalled); got != nil {
-		t.Errorf("got %q for a file that cannot be examined", got)
+		volumes, got := []image.Disk{{Target: "vdb", File: c.file, Image: image.Image{Path: c.path}}}, ""
+		for _, f := range diskRisks(t.Context(), known, origins, volumes, examine) {
+			got += string(f.Code)
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
 	}
 }

@@ -106,12 +106,6 @@ func (w *definitionWatcher) update() error {
 	if now.PID == l.info.PID {
 		change.XML, change.Firmware = now.XML, string(firmware)
 		l.changed.Store(now.Domain)
-		if change.XML != w.sent.XML || l.networksAreDue() {
-			if err := l.checkAdditions(now, nil); err != nil {
-				l.abort(err)
-				return err
-			}
-		}
 	}
 	if modified.IsZero() || !modified.Equal(*w.modified.Load()) {
 		if change.NextXML, err = l.node.Libvirt.PersistentDefinition(ctx, l.info.Name); err != nil {

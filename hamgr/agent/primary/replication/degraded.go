@@ -28,6 +28,7 @@ type degradation struct {
 	bottleneck cause       // why it is throttled; see bottleneckWatch
 	unbootable cause       // see watchBootable and watchResumable
 	outdated   cause       // see definitionWatcher
+	unaccepted cause       // see riskWatch
 
 	reported  problems    // what the cluster was last told
 	reporting atomic.Bool // a report is in flight; a second one could overtake it
@@ -43,8 +44,8 @@ func (c *cause) get() string { return *cmp.Or(c.text.Load(), new("")) }
 // problems is compared with the last report to detect changes. Lost input is a flag, because its description contains
 // counters that change constantly.
 type problems struct {
-	diskPause, diskErrors, unreachable, unbootable, network, outdated, throttled, frozen string
-	losesInput                                                                           bool
+	diskPause, diskErrors, unreachable, unbootable, network, outdated, throttled, frozen, unaccepted string
+	losesInput                                                                                       bool
 }
 
 // report sends any change to the cluster. loss describes lost copies of incoming packets, if there are any.
@@ -52,7 +53,7 @@ func (d *degradation) report(p core.Protection, loss string) {
 	now := problems{
 		unreachable: d.unreachable(), unbootable: d.unbootable.get(), outdated: d.outdated.get(),
 		network: d.network(p.Backup), losesInput: loss != "", diskPause: d.diskPause.get(),
-		throttled: d.bottleneck.get(), diskErrors: d.diskErrors(), frozen: d.frozen(),
+		throttled: d.bottleneck.get(), diskErrors: d.diskErrors(), frozen: d.frozen(), unaccepted: d.unaccepted.get(),
 	}
 	if p.Phase != core.Protected || p.Moving || now == d.reported || !d.reporting.CompareAndSwap(false, true) {
 		return
@@ -65,7 +66,7 @@ func (d *degradation) report(p core.Protection, loss string) {
 	if now != (problems{}) {
 		all := []string{
 			now.diskPause, now.diskErrors, now.frozen, now.unreachable, now.unbootable, now.network, now.outdated,
-			now.throttled, loss,
+			now.throttled, loss, now.unaccepted,
 		}
 		all = slices.DeleteFunc(all, func(text string) bool { return text == "" })
 		c.Kind, c.Cause = core.Degraded, strings.Join(all, "; ")
@@ -93,6 +94,8 @@ func (s problems) resolved(backup string) string {
 		return "the guest is no longer throttled"
 	case s.outdated != "":
 		return backup + " has an up-to-date replica again"
+	case s.unaccepted != "":
+		return "the guest no longer has a risk without consent"
 	}
 	return "incoming packets are being copied to the backup host again"
 }

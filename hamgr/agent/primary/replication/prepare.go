@@ -55,9 +55,6 @@ func (s *Session) prepareGuest() (volumes []image.Disk, err error) {
 	if err := checkStorage(l, volumes); err != nil {
 		return nil, err
 	}
-	if err := l.checkAdditions(l.info, volumes); err != nil {
-		return nil, err
-	}
 
 	if err := s.watchDisks(diskfault.Drives(l.info, volumes)); err != nil {
 		return nil, err

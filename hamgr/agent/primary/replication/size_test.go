@@ -33,7 +33,7 @@ func TestAddedDiskStaysEncrypted(t *testing.T) {
 		"beside an encrypted disk": {recorded, "/crypt", "/crypt", "vdb"},
 		"the first disks":          {core.Order{}, "/crypt", "/crypt", "vda vdb"},
 		"plain":                    {hadVDA, "/plain", "/plain", ""},
-		"an earlier protection":    {hadVDA, "/crypt", "/crypt", ""},
+		"an earlier protection":    {hadVDA, "/crypt", "/crypt", "vdb"},
 		"without origins":          {core.Order{Disks: true}, "/crypt", "/crypt", ""},
 		"on the network":           {hadVDA, "/hung", "rbd:pool/a", ""},
 		"a copy of hamgr":          {hadVDA, "/hung", "/copy", ""},
