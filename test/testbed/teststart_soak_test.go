@@ -74,11 +74,11 @@ printf '#!/bin/sh\n[ "$1 $2" != "u1 prepare" ] || mkdir -p /srv/consoles\n' >qem
 		"--boot uefi --disk "+disk+",format=raw --network bridge=br0 --tpm emulator --noautoconsole "+
 		"--serial file,path=/srv/consoles/u1")
 	said := saidOn(t, b, "h1", "hamgr check u1 2>&1 || true")
-	if strings.Contains(said, "cannot start") {
-		t.Errorf("a test start has failed:\n%s", said)
+	if t.Log(said); strings.Contains(said, "cannot start") {
+		t.Error("a test start has failed")
 	}
-	onHost(t, b, "h2", "grep -q tpm-emulator /var/log/libvirt/qemu/hamgr-test-*.log && "+
-		"grep -q 'reason=destroyed' /var/log/libvirt/qemu/hamgr-test-*.log && "+noState)
+	onHost(t, b, "h2", `log=$(echo /var/log/libvirt/qemu/hamgr-test-*.log); cat $log >&2
+grep -q 'tpmdev emulator' $log && grep -q u1_VARS $log && grep -q reason=destroyed $log && `+noState)
 
 	onHost(t, b, "h2", "rm -r /srv/consoles && "+hook)
 	tell(t, b, "h1", "protect", "u1", "--mode", "restart", "--backup", "h2")
