@@ -24,6 +24,8 @@ const (
 	starvingFactor, starvingDelay = 3, 10 * time.Millisecond
 	// smallWindow is the number of packets up to which CUBIC's window starves in the same way. A loss of 0.02% keeps it there.
 	smallWindow = 100
+	// slowStartInterval is how often a distant connection without BBR may reopen such a window.
+	slowStartInterval = 500 * time.Millisecond
 )
 
 // lossTolerantControl is a congestion control that ignores losses. Tests replace it.
@@ -36,6 +38,7 @@ type congestion struct {
 	near     bool          // the connection has the host's congestion control for good
 	least    time.Duration // the shortest round trip that justifies BBR
 	yielded  time.Duration // the round trip at which it last began a slow start; 0 unless the round trip has grown
+	reopened time.Time     // when it last did so because of a small window
 }
 
 func (e *Endpoint) chooseControl(w *wide) {
@@ -98,8 +101,20 @@ func (c *congestion) follow(conn net.Conn, shortest, current time.Duration) (yie
 			_ = sockets.SetCongestionControl(conn, lossTolerantControl)
 		}
 		c.yielded = 0
+	case c.yielded > 0 && c.mayReopen(sockets.TCPInfo(conn), time.Now()):
+		restore(conn, c.replaced)
 	}
 	return c.yielded > 0
+}
+
+// mayReopen reports whether a connection that has given up BBR should repeat its slow start now. That keeps it tolerant of
+// lasting losses, which would leave CUBIC 1 MB/s at 60 ms and 0.1%. The caller holds c.mu.
+func (c *congestion) mayReopen(info unix.TCPInfo, now time.Time) bool {
+	if c.near || !isStunted(info) || now.Sub(c.reopened) < slowStartInterval {
+		return false
+	}
+	c.reopened = now
+	return true
 }
 
 // isStunted reports whether losses have left a connection with a small window.

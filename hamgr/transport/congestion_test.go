@@ -155,6 +155,25 @@ func TestNearConnectionOnlyRepeatsItsSlowStart(t *testing.T) {
 	}
 }
 
+func TestOnlyADistantConnectionKeepsReopeningItsWindow(t *testing.T) {
+	stunted, began := unix.TCPInfo{Total_retrans: 1, Snd_cwnd: 40, Snd_ssthresh: 30}, time.Now()
+	if near := (congestion{near: true}); near.mayReopen(stunted, began) {
+		t.Error("a near connection ignores congestion")
+	}
+	var distant congestion
+	if distant.mayReopen(unix.TCPInfo{Total_retrans: 1, Snd_cwnd: 400}, began) {
+		t.Error("a large window is reopened")
+	}
+	for _, step := range []struct {
+		after time.Duration
+		want  bool
+	}{{0, true}, {slowStartInterval - 1, false}, {slowStartInterval, true}} {
+		if got := distant.mayReopen(stunted, began.Add(step.after)); got != step.want {
+			t.Errorf("after %v: got %t, want %t", step.after, got, step.want)
+		}
+	}
+}
+
 func TestNearPeerGetsSlowStartBack(t *testing.T) {
 	const noThreshold = 1<<31 - 1 // TCP_INFINITE_SSTHRESH in Linux
 	conn, peer := bulkPair(t, nodes(t, 2), Checkpoint)
