@@ -39,7 +39,12 @@ const (
 	backingCall = "the backing files of "
 )
 
-var errMissing = errors.New("is missing")
+var (
+	errMissing = errors.New("is missing")
+	// errEditedToo means that a start on either host would discard something: the firmware state, or an edit.
+	errEditedToo = errors.New("the replica lacks the guest's last edit; " +
+		"use virsh start to reset that state, or undo the edit to start from the replica")
+)
 
 // Start calls boot to start a guest on this host, unless the guest's disks are lost and another host has a healthy
 // copy. It then returns an error, after passing a requested start on to that host. Without such a copy, the guest gets
@@ -52,6 +57,9 @@ func Start(ctx context.Context, n *node.Node, p core.Protection, boot func() err
 	loss := cmp.Or(findLoss(ctx, n, info), findFirmwareLoss(ctx, n, p, info))
 	if loss == nil {
 		return boot()
+	}
+	if errors.Is(loss, errEditedToo) {
+		return loss
 	}
 
 	if errors.Is(loss, errMissing) { // A hook of libvirt may provide the images.
@@ -122,13 +130,17 @@ func findFirmwareLoss(ctx context.Context, n *node.Node, p core.Protection, info
 	if !p.StartsBesideCompleteReplica() {
 		return nil
 	}
-	path, _ := storageid.Once(ctx, diskTimeout, "examine the firmware state of "+p.Domain, func() (string, error) {
-		return diskmirror.LostFirmware(n, p, info), nil
+	loss, _ := storageid.Once(ctx, diskTimeout, "examine the firmware state of "+p.Domain, func() (loss, _ error) {
+		switch path := diskmirror.LostFirmware(n, p, info); {
+		case path == "":
+		case diskmirror.SettingsChanged(n, p, info):
+			loss = fmt.Errorf("%s is missing on %s, and %w", path, n.Name, errEditedToo)
+		default:
+			loss = fmt.Errorf("%s is missing on %s", path, n.Name)
+		}
+		return loss, nil
 	})
-	if path == "" {
-		return nil
-	}
-	return fmt.Errorf("%s is missing on %s", path, n.Name)
+	return loss
 }
 
 // MissingBacking returns the backing file of a qcow2 image that is known not to exist, or "". It may be called

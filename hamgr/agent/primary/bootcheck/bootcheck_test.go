@@ -319,6 +319,12 @@ func TestGuestWithoutItsFirmwareStateStartsFromItsReplica(t *testing.T) {
 	record := durable.Record[map[string]json.RawMessage](s.node.NoteOf("images", uuid))
 	note, _, err := record.Load()
 	check.Must(t, err)
+	note["settings"] = fmt.Appendf(nil, `{"definition":"earlier","firmware":[{"path":%q,"inode":1}]}`, variables)
+	check.Must(t, record.Store(note))
+	if err := s.start(nil); !errors.Is(err, errEditedToo) || s.booted || s.guest().BootsSpare("h2") {
+		t.Errorf("after an edit: got %v and booted = %t, want a refusal", err, s.booted)
+	}
+
 	note["settings"] = fmt.Appendf(nil, `{"firmware":[{"path":%q,"inode":1}]}`, variables)
 	check.Must(t, record.Store(note))
 
