@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -20,7 +21,7 @@ func TestMoveMessageLeavesExactlyTheStream(t *testing.T) {
 		sent.QEMUVersion = "7.2.22"
 		check.Must(t, json.NewEncoder(&conn).Encode(sent))
 		check.Must(t, ReadMoveMessage(&conn, &got))
-		if got != sent || conn.Len() > 0 {
+		if !reflect.DeepEqual(got, sent) || conn.Len() > 0 {
 			t.Errorf("with a name of %d characters: got another request, or %q is left", length, &conn)
 		}
 	}
