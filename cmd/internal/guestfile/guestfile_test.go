@@ -73,6 +73,21 @@ func TestGuestWithOverlaysDiffersFromCopyShared(t *testing.T) {
 	}
 }
 
+func TestCopySharedKeepsTheConsentToNetworkDisks(t *testing.T) {
+	accept := []string{core.RiskBlockDevice}
+	p := core.Protection{Order: core.Order{
+		Mode: core.Buffer, Input: true, MaxPause: 50, Shared: "vda (rbd)", CopyShared: true, Accept: accept,
+	}}
+	for _, o := range []Options{{CopyShared: true}, {CopyShared: true, Accept: accept}} {
+		if got := o.changesFrom(p); len(got) > 0 {
+			t.Errorf("%+v: got the differences %+v, want none", o, got)
+		}
+	}
+	if got := (Options{}).changesFrom(p); len(got) != 1 {
+		t.Errorf("got %+v, want a difference in accept", got)
+	}
+}
+
 func TestOnlySharedDisksExportTheirChoice(t *testing.T) {
 	for _, shared := range []string{"", "vda (NFS)"} {
 		for _, copied := range []bool{false, true} {

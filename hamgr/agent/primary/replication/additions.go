@@ -116,8 +116,7 @@ func diskRisks(
 		if !ofOwner {
 			continue
 		}
-		consented := known.CopyShared && !filepath.IsAbs(v.Image.Path) // --copy-shared accepts network disks without a record.
-		if !v.File && !consented && !image.CanSetAside(ctx, v.Image.Path) {
+		if !v.File && !image.CanSetAside(ctx, v.Image.Path) {
 			risks = append(risks, preflight.DeviceRisk(v.Target, origin.Path))
 		}
 		if !filepath.IsAbs(v.Image.Path) || slices.Contains(known.Encrypted, v.Target) {

@@ -173,20 +173,18 @@ func TestDiskRisksNeedNoRecord(t *testing.T) {
 		return storageid.Encrypted, nil
 	}
 	for name, c := range map[string]struct {
-		path, want                   string
-		file, copy, recorded, shared bool
+		path, want           string
+		file, copy, recorded bool
 	}{
 		"a device":               {path: "/dev/null", want: core.RiskBlockDevice},
 		"a network disk":         {path: "rbd:pool/a", want: core.RiskBlockDevice},
-		"with --copy-shared":     {path: "rbd:pool/a", shared: true},
-		"a device with it":       {path: "/dev/null", shared: true, want: core.RiskBlockDevice},
 		"it can be renamed":      {path: file},
 		"a file that hangs":      {path: "/hung", file: true},
 		"a copy of hamgr":        {path: "/dev/null", copy: true},
 		"encrypted":              {path: "/crypt", file: true, want: core.RiskUnencrypted},
 		"encrypted and recorded": {path: "/crypt", file: true, recorded: true},
 	} {
-		known := core.Order{Disks: true, CopyShared: c.shared, Origins: map[string]core.Origin{"vdb": {Path: c.path}}}
+		known := core.Order{Disks: true, Origins: map[string]core.Origin{"vdb": {Path: c.path}}}
 		origins := known.Origins
 		if c.copy {
 			origins = nil
