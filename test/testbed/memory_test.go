@@ -37,7 +37,7 @@ func moveAndCompareMemory(t *testing.T, b *Bed) {
 		return errors.Join(errors.New("g1 is not suspended"), err)
 	})
 	want := dumpMemory(t, b, p.Primary)
-	order(t, b, b.awake(t), "failover", "g1")
+	order(t, b, b.awake(t), "failover", "g1", "--yes") // It gets no replica while it is suspended.
 	moved := await(t, b, "g1 on another host", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary != p.Primary && g.Phase != core.Recovering
 	}).Protections[0]
