@@ -57,6 +57,14 @@ func TestHooksThatIgnoredTheReplicaLearnOfTheTakeover(t *testing.T) {
 		if got, _ := os.ReadFile(calls); "former\n"+string(got) != want {
 			t.Errorf("%s: got the calls %q after a crash, want those of %q", guest, got, want)
 		}
+
+		must(t, os.WriteFile(calls, nil, 0o600))
+		libvirt.Close()
+		x.order.Former = ""
+		err = c.callHooks(t.Context(), x.order)
+		if got, _ := os.ReadFile(calls); err == nil || len(got) > 0 {
+			t.Errorf("%s: got the calls %q and %v without libvirt, want only an error", guest, got, err)
+		}
 	}
 }
 

@@ -43,7 +43,7 @@ func TestHooksAreThoseThatLibvirtRuns(t *testing.T) {
 	install(t, "qemu", aware, 0o755)
 	install(t, "daemon", "", 0o755)
 	install(t, "target", aware, 0o700)
-	install(t, "qemu.d/20-dns", "", 0o701)
+	install(t, "qemu.d/20-dns", "[ $2 = started ]", 0o701)
 	install(t, "qemu.d/README", "", 0o644)
 	install(t, "qemu.d/web1/start", "", 0o755)
 	for name, target := range map[string]string{"10-link": "../target", "dangling": "../none", "loop": "loop"} {

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/ethernet"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // failingConn accepts all writes, and fails all reads.
@@ -29,6 +32,38 @@ func TestOnlyATimeoutMeansThatAnAddressIsFree(t *testing.T) {
 		owner, err := probe(t.Context(), failingConn{readErr: c.read}, mac, addr, nil)
 		if owner != "" || !errors.Is(err, c.want) {
 			t.Errorf("read fails with %v: got %q, %v; want no owner, %v", c.read, owner, err, c.want)
+		}
+	}
+}
+
+// claimingConn delivers one frame, and then nothing.
+type claimingConn struct {
+	failingConn
+	frame []byte
+}
+
+func (c *claimingConn) ReadFrom(b []byte) (int, net.Addr, error) {
+	if c.frame == nil {
+		return c.failingConn.ReadFrom(b)
+	}
+	n := copy(b, c.frame)
+	c.frame = nil
+	return n, nil, nil
+}
+
+func TestOnlyAnotherHostCanOwnTheAddress(t *testing.T) {
+	sender, addr := net.HardwareAddr{2, 0, 0, 0, 0, 2}, netip.MustParseAddr("192.0.2.1")
+	for _, c := range []struct {
+		claimed netip.Addr
+		own     bool
+		want    string
+	}{{addr, false, sender.String()}, {addr, true, ""}, {addr.Next(), false, ""}} {
+		frame, err := ethernet.ARPRequest(sender, c.claimed, addr)
+		check.Must(t, err)
+		conn := &claimingConn{failingConn{readErr: os.ErrDeadlineExceeded}, frame}
+		owner, err := probe(t.Context(), conn, net.HardwareAddr{2, 0, 0, 0, 0, 1}, addr, func(net.HardwareAddr) bool { return c.own })
+		if owner != c.want || err != nil {
+			t.Errorf("%+v: got %q and %v", c, owner, err)
 		}
 	}
 }
