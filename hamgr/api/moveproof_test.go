@@ -109,7 +109,7 @@ func TestMoveWaitsForASlowTestStart(t *testing.T) {
 	s, results := w.nodes["h1"].server, make(chan error)
 	defer close(results)
 	w.nodes["h4"].agent.backup = errNoBridge
-	onTestStart(w, "h3", func() error { return <-results })
+	onTestStart(w, "h3", func() error { return check.Receive(t, results, "the result of the test start") })
 	move := func(accepted core.Harm) error {
 		return s.checkConsent(t.Context(), w.agreed.Protections["web1"], "h2", apiv1.FailoverRequest{Consent: &core.Consent{All: accepted}})
 	}

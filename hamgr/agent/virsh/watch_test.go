@@ -79,5 +79,5 @@ func TestWatchNoticesCommandsAfterAnUpgrade(t *testing.T) {
 		t.Error("any user can delay checkpoints without a budget")
 	}
 	cancel()
-	check.Must(t, <-ended)
+	check.Must(t, check.Receive(t, ended, "the end of the watch"))
 }

@@ -295,7 +295,9 @@ func TestImageThatHangsIsNotReadAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answer := make(chan bool)
 		defer close(answer)
-		_, _ = storageid.Call(t.Context(), backingCall+path, func() (bool, error) { return <-answer, nil })
+		_, _ = storageid.Call(t.Context(), backingCall+path, func() (bool, error) {
+			return check.Receive(t, answer, "the end of the stall"), nil
+		})
 		if got, err := MissingBacking(t.Context(), path); got != "" || !errors.Is(err, storageid.ErrStalled) {
 			t.Errorf("got %q and %v, want %v", got, err, storageid.ErrStalled)
 		}
