@@ -2,6 +2,7 @@ package virsh
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"os"
 	"os/exec"
@@ -11,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/check"
@@ -80,4 +83,26 @@ func TestWatchNoticesCommandsAfterAnUpgrade(t *testing.T) {
 	}
 	cancel()
 	check.Must(t, check.Receive(t, ended, "the end of the watch"))
+}
+
+func TestEventsOfOtherNamespacesAreIgnored(t *testing.T) {
+	var events []byte
+	for _, pid := range []int32{0, 42} {
+		fd, err := unix.Open(os.DevNull, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		check.Must(t, err)
+		events, err = binary.Append(events, binary.NativeEndian, []unix.FanotifyEventMetadata{
+			{Fd: int32(fd), Pid: pid}, {Fd: unix.FAN_NOFD, Pid: 7},
+		})
+		check.Must(t, err)
+	}
+	if started := decode(events); len(started) != 1 || started[42] == nil {
+		t.Errorf("got %v, want only process 42", started)
+	}
+}
+
+func TestProgramsFollowThePath(t *testing.T) {
+	t.Setenv("PATH", "/opt/bin")
+	if got, want := Programs(), []string{"/opt/bin/virsh", "/usr/bin/virsh"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
