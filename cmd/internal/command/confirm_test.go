@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/creack/pty"
+	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -83,5 +84,24 @@ func TestNobodyToAsk(t *testing.T) {
 	defer null.Close()
 	if IsTerminal(null) {
 		t.Error("/dev/null is asked")
+	}
+}
+
+func TestOnlyAPersonAtATerminalIsAsked(t *testing.T) {
+	person, tty, err := pty.Open()
+	check.Must(t, err)
+	defer person.Close()
+	defer tty.Close()
+	for _, c := range []struct {
+		in        io.Reader
+		yes, want bool
+	}{{tty, false, true}, {tty, true, false}, {strings.NewReader(""), false, false}} {
+		cmd := &cobra.Command{}
+		cmd.Flags().Bool("yes", c.yes, "")
+		cmd.SetIn(c.in)
+		cmd.SetErr(tty)
+		if got := Interactive(cmd); got != c.want {
+			t.Errorf("input %T with --yes=%t: got %t", c.in, c.yes, got)
+		}
 	}
 }

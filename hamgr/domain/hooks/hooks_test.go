@@ -176,3 +176,10 @@ func TestServiceRunsAHookInAUnitOfItsOwn(t *testing.T) {
 		}
 	})
 }
+
+func TestHookWithoutADeadlineHasNoTimeLimit(t *testing.T) {
+	t.Setenv("SYSTEMD_EXEC_PID", strconv.Itoa(os.Getpid()))
+	if args := (Hook{Path: "/hook"}).command(t.Context()).Args; strings.Contains(strings.Join(args, " "), "RuntimeMaxSec") {
+		t.Errorf("got %q, want no limit", args)
+	}
+}

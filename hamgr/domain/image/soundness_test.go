@@ -554,3 +554,11 @@ func TestSharedImageIsNotRepairedDuringOtherWorkOnTheDisks(t *testing.T) {
 		t.Errorf("got %d repairs and %v, want none", g.repairs, err)
 	}
 }
+
+func TestRunningGuestCountsAsAUserOfItsImage(t *testing.T) {
+	g := newExaminedGuest(t, false)
+	must(t, checkNoQEMU(t.Context(), g.h, g.uuid))
+	must(t, g.domain.Create())
+	wantError(t, checkNoQEMU(t.Context(), g.h, g.uuid), ErrImageInUse.Error())
+	must(t, checkNoQEMU(t.Context(), g.h, uuid.NewString()))
+}

@@ -1,6 +1,7 @@
 package clusteraddr
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -65,5 +66,31 @@ func TestOnlyAnotherHostCanOwnTheAddress(t *testing.T) {
 		if owner != c.want || err != nil {
 			t.Errorf("%+v: got %q and %v", c, owner, err)
 		}
+	}
+}
+
+// floodedConn delivers frames without end, and cancels a context at the first.
+type floodedConn struct {
+	failingConn
+	cancel context.CancelFunc
+	reads  int
+}
+
+func (c *floodedConn) ReadFrom([]byte) (int, net.Addr, error) {
+	c.reads++
+	c.cancel()
+	if c.reads > 1 {
+		return 0, nil, os.ErrDeadlineExceeded
+	}
+	return 0, nil, nil
+}
+
+func TestCancelledProbeReadsNoFurther(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	conn := &floodedConn{cancel: cancel}
+	_, err := probe(ctx, conn, net.HardwareAddr{2, 0, 0, 0, 0, 1}, netip.MustParseAddr("192.0.2.1"), nil)
+	if conn.reads != 1 || !errors.Is(err, context.Canceled) {
+		t.Errorf("got %d reads and %v, want one and a cancellation", conn.reads, err)
 	}
 }
