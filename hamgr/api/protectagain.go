@@ -38,8 +38,8 @@ func (s *Server) protectAgain(r *http.Request, q apiv1.ProtectRequest, p core.Pr
 	if q.AntiAffinity == p.AntiAffinity {
 		q.AntiAffinity = ""
 	}
-	if q.CopyShared && len(q.Accept) > 0 && slices.Contains(p.Accept, core.RiskBlockDevice) { // as at its admission
-		q.Accept = append(q.Accept, core.RiskBlockDevice)
+	if q.CopyShared && len(q.Accept) > 0 {
+		q.Accept = p.AcceptWithCopyShared(q.Accept)
 	}
 	if slices.Equal(riskSet(q.Accept), p.Accept) {
 		q.Accept = nil

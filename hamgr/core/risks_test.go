@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"testing"
 )
 
@@ -64,6 +65,15 @@ func TestReportOfNetworksChangesNothingElse(t *testing.T) {
 		_, _, err := resized(nil, &p, Command{Protection: &report})
 		if err != nil || p.Memory != 1 || !p.Disks || p.OwnNetworks != "new" || p.NetworksHost != "h1" {
 			t.Errorf("got %+v (%v) after %+v", p, err, report)
+		}
+	}
+}
+
+func TestCopySharedKeepsOnlyARecordedConsent(t *testing.T) {
+	clock, both := []string{RiskClock}, []string{RiskClock, RiskBlockDevice}
+	for _, c := range []struct{ recorded, requested, want []string }{{clock, clock, clock}, {both, clock, both}, {both, both, both}} {
+		if got := (Order{Accept: c.recorded}).AcceptWithCopyShared(c.requested); !slices.Equal(got, c.want) {
+			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }

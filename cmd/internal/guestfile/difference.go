@@ -24,9 +24,6 @@ func (o Options) changesFrom(p core.Protection) []Difference {
 	}
 	// The status of a guest without shared disks does not show the choice.
 	current.CopyShared, current.Overlay = o.CopyShared && (p.CopyShared || p.Shared == ""), o.Overlay && !p.CopyShared
-	if o.CopyShared && !slices.Contains(o.Accept, core.RiskBlockDevice) { // For network disks, copy_shared has added that.
-		current.Accept = slices.DeleteFunc(slices.Clone(p.Accept), func(code string) bool { return code == core.RiskBlockDevice })
-	}
 	if p.MaxPause != 0 && o.Epoch == 0 { // the default epoch comes from the hosts' configuration, so any value matches
 		current.Epoch = 0
 	} else if o.Epoch != 0 {

@@ -1,6 +1,7 @@
 package guestfile
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -74,17 +75,26 @@ func TestGuestWithOverlaysDiffersFromCopyShared(t *testing.T) {
 }
 
 func TestCopySharedKeepsTheConsentToNetworkDisks(t *testing.T) {
-	accept := []string{core.RiskBlockDevice}
-	p := core.Protection{Order: core.Order{
-		Mode: core.Buffer, Input: true, MaxPause: 50, Shared: "vda (rbd)", CopyShared: true, Accept: accept,
-	}}
-	for _, o := range []Options{{CopyShared: true}, {CopyShared: true, Accept: accept}} {
-		if got := o.changesFrom(p); len(got) > 0 {
-			t.Errorf("%+v: got the differences %+v, want none", o, got)
+	s := site()
+	p := &s.Protections[0]
+	p.Shared, p.CopyShared, p.Accept = "vda (rbd)", true, []string{core.RiskBlockDevice}
+	for name, c := range map[string]struct {
+		options Options
+		request string // empty if nothing changes
+	}{
+		"unchanged":      {Options{CopyShared: true}, ""},
+		"listed too":     {Options{CopyShared: true, Accept: p.Accept}, ""},
+		"another risk":   {Options{CopyShared: true, Accept: Names{core.RiskClock}}, "[clock block-device]"},
+		"without either": {Options{}, "[]"},
+	} {
+		steps, _, err := File{Guests: map[string]Options{p.Domain: c.options}}.Plan(s, false)
+		got := ""
+		for _, step := range steps {
+			got += fmt.Sprint(*step.ChangeRequest().Accept)
 		}
-	}
-	if got := (Options{}).changesFrom(p); len(got) != 1 {
-		t.Errorf("got %+v, want a difference in accept", got)
+		if err != nil || got != c.request {
+			t.Errorf("%s: got a change to %q (%v), want %q", name, got, err, c.request)
+		}
 	}
 }
 

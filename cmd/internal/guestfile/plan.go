@@ -65,6 +65,9 @@ func (f File) Plan(s apiv1.Status, prune bool) (steps []Step, others []string, e
 	for _, name := range sorted {
 		p, protected := remaining[name]
 		want := f.Guests[name]
+		if want.CopyShared {
+			want.Accept = p.AcceptWithCopyShared(want.Accept)
+		}
 		step := Step{Guest: name, Action: Protect, Differences: differences(Options{}, want), want: want}
 		if protected {
 			step.Action, step.Differences = Change, step.want.changesFrom(p)

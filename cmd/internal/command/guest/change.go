@@ -55,6 +55,13 @@ func unlessRenamed(err, alreadyProtected error) error {
 
 // changeOptions applies the options that were given on the command line, if there are any.
 func (a *app) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error) error {
+	if q.CopyShared && len(q.Accept) > 0 {
+		now, err := a.GuestStatus(cmd.Context(), q.Domain)
+		if err != nil {
+			return unlessRenamed(err, alreadyProtected)
+		}
+		q.Accept = now.AcceptWithCopyShared(q.Accept)
+	}
 	change := q.Change(givenOptions(cmd, q))
 	if change == (apiv1.ChangeRequest{}) {
 		p, err := a.resumeProtection(cmd.Context(), q.Domain, o, alreadyProtected)

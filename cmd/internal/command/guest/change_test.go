@@ -49,6 +49,23 @@ func TestProtectChanges(t *testing.T) {
 	n.Want(t, 4, "", "web1 is already protected\n", "protect", "web2", "--epoch", "10ms")
 }
 
+func TestRepeatedCopySharedKeepsTheConsentToNetworkDisks(t *testing.T) {
+	status := commandtest.Protection(core.Protected, 1, func(p *apiv1.ProtectionStatus) { p.Accept = []string{core.RiskBlockDevice} })
+	for args, body := range map[string]string{
+		"--copy-shared --accept clock": `{"accept":["clock","block-device"]}`,
+		"--accept clock":               `{"accept":["clock"]}`,
+		"--copy-shared --accept=":      `{"accept":[]}`,
+	} {
+		n := newNode(t)
+		n.Answers["POST /v1/protections"] = []any{apiv1.Failure("already-protected", "do that", "web1 is already protected")}
+		n.Answers["GET /v1/status"], n.Answers["PATCH /v1/protections/web1"] = []any{status}, []any{status.Protections[0].Protection}
+		n.Want(t, 0, "web1: options updated\n", "", strings.Fields("protect web1 "+args)...)
+		if !slices.Contains(n.Asked, "PATCH /v1/protections/web1 "+body) {
+			t.Errorf("%s: got the requests %v, want a PATCH with %s", args, n.Asked, body)
+		}
+	}
+}
+
 // A script must be able to repeat hamgr protect, whether or not the guest has been off since.
 func TestProtectCanBeRepeated(t *testing.T) {
 	in := func(phase core.Phase) any {
