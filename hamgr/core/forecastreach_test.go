@@ -19,6 +19,13 @@ func TestOnlyBufferedOutputDependsOnTheBackupHost(t *testing.T) {
 	}
 }
 
+func TestOnlyGuestsNeedALease(t *testing.T) {
+	p := Protection{Order: Order{Mode: Checkpoint}, Owner: Owner{Primary: "h1", Backup: "h2", Phase: Protected}}
+	wantEqual(t, "a guest", p.OutputNeedsLease(), true)
+	p.Function = true
+	wantEqual(t, "a network function", p.OutputNeedsLease(), false)
+}
+
 func TestHostThatRunsNothingRepeatsNoPackets(t *testing.T) {
 	p := Protection{Order: Order{Mode: Buffer}, Owner: Owner{Primary: "h1", Backup: "h2", Phase: Protected}}
 	want := describeOutcome(p, p, "h3")

@@ -72,7 +72,7 @@ func splitCommands(text string) [][]string {
 			escaped = true
 		case quote == 0 && (c == '\'' || c == '"'):
 			quote = c
-		case quote != 0 && c == quote:
+		case c == quote: // An argument cannot contain a zero.
 			quote = 0
 		case quote != 0 || !strings.ContainsRune(" \t;\n", c):
 			word.WriteRune(c)
