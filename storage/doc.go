@@ -23,7 +23,7 @@
 //	metadata       info.go, inspect.go, mark.go, metadata.go, manifest.go, labels.go
 //	resyncs        checksums.go, staging.go, stagedwrite.go, merge.go
 //	speed          pacing.go, prefetch.go
-//	readers        snapshot*.go, view.go, seed.go
+//	readers        snapshot*.go, view.go, seed.go, changes.go
 //	free space     space.go, claim.go, reserve.go, nospace.go, evict*.go
 //	failures       failure.go, healthcheck.go, stall.go
 //	rollbacks      imageversion.go, rollback.go, altered.go
