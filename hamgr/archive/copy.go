@@ -8,11 +8,12 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/inflight"
+	"github.com/hamgr/hamgr/storage/blockdiff"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// A disk is copied in one pass, through two pipelines. The first asks the backup host which blocks are needed, and
-// groups them into batches. The second fetches and hashes the batches, and writes them in order.
+// A disk is copied in one pass, through two pipelines. The first is a blockdiff.Walk, whose steps are
+// split into batches. The second fetches and hashes the batches, and writes them in order.
 //
 // A full backup asks only which blocks are allocated, so every block is read once and hashed once. An incremental
 // backup asks for checksums, and fetches the blocks that differ from the parent. Both skip the ranges that are
@@ -29,20 +30,15 @@ const (
 	batchBlocks = 64
 )
 
-// batch is a range of consecutive blocks, of which at most batchBlocks have to be fetched.
-type batch struct {
-	first  uint64
-	before []sum    // in the parent
-	now    []sum    // zero for the blocks to fetch, unless the backup host has sent checksums
-	fetch  []uint64 // block numbers
-	data   map[uint64][]byte
-}
+// unread replaces the checksum of a block for which the backup host has only reported that it may contain data.
+var unread = sum([]byte("not yet computed"))
 
-// survey describes consecutive blocks, either by their checksums or by a byte that is set for each block that may
-// contain data. The other field is all zeroes.
-type survey struct {
-	now       []sum
-	allocated []byte
+// batch is a part of a step, of which at most batchBlocks have to be fetched. Local has the checksums of the parent, and
+// Remote those of the snapshot.
+type batch struct {
+	blockdiff.Step
+	fetch []uint64 // block numbers
+	data  map[uint64][]byte
 }
 
 type copier struct {
@@ -81,7 +77,7 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 			if err := yielder.Yield(ctx, out.drain); err != nil {
 				return err
 			}
-			if err := store(b.first, b.now); err != nil {
+			if err := store(b.First, b.Remote); err != nil {
 				return err
 			}
 			return b.writeTo(out, d)
@@ -105,11 +101,7 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 
 // writeTo adds the blocks that differ from the parent to an image.
 func (b *batch) writeTo(out *image, d *Disk) error {
-	for i, now := range b.now {
-		if now == b.before[i] {
-			continue
-		}
-		block := b.first + uint64(i)
+	for _, block := range b.Differing() {
 		if err := out.Write(block, b.data[block]); err != nil {
 			return err
 		}
@@ -123,42 +115,44 @@ func (c *copier) run(ctx context.Context) error {
 	c.useSums.Store(c.parent != nil)
 	c.fetches.MaxDepth = requestsAhead
 	defer c.fetches.Close()
-	if err := surveyUsed(ctx, c.from, c.index, c.parent, c.survey, c.plan); err != nil {
+	walk := c.from.walk(c.index, c.parent)
+	walk.Remote = c.survey
+	if err := walk.Run(ctx, c.plan); err != nil {
 		return err
 	}
 	return c.fetches.Wait()
 }
 
-// survey describes n blocks. It is safe for concurrent use.
-func (c *copier) survey(first uint64, n int) (survey, error) {
+// survey returns the checksums of blocks of the snapshot, which may be unread. It is safe for concurrent use.
+func (c *copier) survey(_ context.Context, first, count uint64) ([]sum, error) {
 	if !c.useSums.Load() {
-		q := apiv1.SnapshotRead{Disk: c.index, First: first, Sums: uint64(n), Allocation: true}
-		if allocated, err := c.from.Read(q); err == nil && len(allocated) == n {
-			return survey{make([]sum, n), allocated}, nil
+		q := apiv1.SnapshotRead{Disk: c.index, First: first, Sums: count, Allocation: true}
+		if allocated, err := c.from.Read(q); err == nil && uint64(len(allocated)) == count {
+			list := make([]sum, count)
+			for i := range list {
+				if allocated[i] != 0 {
+					list[i] = unread
+				}
+			}
+			return list, nil
 		}
 		c.useSums.Store(true) // Checksums do not need the allocation. An error of the disk will occur again.
 	}
-	now, err := readSums(c.from, c.index, first, n)
-	return survey{now, make([]byte, n)}, err
+	return c.from.readSums(c.index, first, count)
 }
 
-// plan splits the blocks of a survey into batches and starts to fetch them.
-func (c *copier) plan(first uint64, s survey) error {
-	before, err := c.parent.read(first, len(s.now))
-	if err != nil {
-		return err
-	}
-
+// plan splits a step into batches and starts to fetch them.
+func (c *copier) plan(s blockdiff.Step) error {
 	start := 0
 	var fetch []uint64
-	for i, now := range s.now {
-		if s.allocated[i] != 0 || now != before[i] && now != (sum{}) {
-			fetch = append(fetch, first+uint64(i))
+	for i, now := range s.Remote {
+		if now != s.Local[i] && now != (sum{}) {
+			fetch = append(fetch, s.First+uint64(i))
 		}
-		if len(fetch) < batchBlocks && i < len(s.now)-1 {
+		if len(fetch) < batchBlocks && i < len(s.Remote)-1 {
 			continue
 		}
-		b := &batch{first: first + uint64(start), before: before[start : i+1], now: s.now[start : i+1], fetch: fetch}
+		b := &batch{First: s.First + uint64(start), Local: s.Local[start : i+1], Remote: s.Remote[start : i+1], fetch: fetch}
 		if err := c.fetches.Go(func() error { return c.load(b) }, func() error { return c.take(b) }); err != nil {
 			return err
 		}
@@ -183,8 +177,8 @@ func (c *copier) load(b *batch) error {
 		if uint64(len(data)) < n {
 			return fmt.Errorf("block %d of disk %s was received incompletely", block, c.disk.Target)
 		}
-		got, want := wire.SumOf(data[:n]), &b.now[block-b.first]
-		if *want != (sum{}) && *want != got {
+		got, want := wire.SumOf(data[:n]), &b.Remote[block-b.First]
+		if *want != unread && *want != got {
 			return fmt.Errorf("block %d of disk %s was damaged in transit", block, c.disk.Target)
 		}
 		*want, b.data[block] = got, data[:n]

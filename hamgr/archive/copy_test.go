@@ -56,7 +56,7 @@ func TestFailedAllocationIsNoAnswer(t *testing.T) {
 		}
 		return g.read(q)
 	}
-	if s, err := c.survey(0, 1); err != nil || s.now[0] != wire.SumOf(g.disks[0][:blockSize]) {
+	if s, err := c.survey(t.Context(), 0, 1); err != nil || s[0] != wire.SumOf(g.disks[0][:blockSize]) {
 		t.Errorf("got %+v (%v), want the checksum of the block", s, err)
 	}
 }
@@ -65,8 +65,9 @@ func TestUnreadableParentEndsTheCopy(t *testing.T) {
 	empty, err := os.Create(t.TempDir() + "/vda.sums")
 	check.Must(t, err)
 	defer empty.Close()
-	c := &copier{parent: &sums{empty}}
-	if err := c.plan(0, survey{make([]sum, 1), make([]byte, 1)}); !errors.Is(err, ErrDamaged) {
+	c := &copier{from: newGuest().source(), parent: &sums{empty}}
+	c.from.Read = func(q apiv1.SnapshotRead) ([]byte, error) { return make([]byte, q.Sums*sumSize), nil }
+	if err := c.run(t.Context()); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v, want ErrDamaged", err)
 	}
 }
@@ -114,16 +115,6 @@ func TestFirstFailedBatchEndsTheCopy(t *testing.T) {
 			t.Errorf("got %v after %d batches, want ENOSPC after the first", err, taken)
 		}
 	})
-}
-
-func TestCancelledSurveyAsksNothing(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	ask := func(uint64, int) (int, error) { return 0, unix.EIO }
-	err := surveyUsed(ctx, newGuest().source(), 0, nil, ask, func(uint64, int) error { return nil })
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want the end of the context", err)
-	}
 }
 
 func TestBackupRestsAfterItsTurn(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/hamgr/hamgr/internal/asuser"
+	"github.com/hamgr/hamgr/storage/blockdiff"
 	"github.com/hamgr/hamgr/storage/nbd"
 )
 
@@ -50,8 +51,7 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 // copySums stores the checksums of a disk without its data.
 func (p *partial) copySums(ctx context.Context, i int) error {
 	return p.writeSums(p.Disks[i], func(store storeSums) error {
-		ask := func(first uint64, n int) ([]sum, error) { return readSums(p.from, i, first, n) }
-		return surveyUsed(ctx, p.from, i, nil, ask, store)
+		return p.from.walk(i, nil).Run(ctx, func(s blockdiff.Step) error { return store(s.First, s.Remote) })
 	})
 }
 

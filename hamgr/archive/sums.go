@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 
 	"github.com/hamgr/hamgr/internal/sparse"
+	"github.com/hamgr/hamgr/storage/blockdiff"
 	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -18,14 +18,6 @@ const (
 	blockSize = qcow2.Cluster // equal to wire.SumBlock
 	sumSize   = uint64(len(sum{}))
 )
-
-func parseSums(data []byte) []sum {
-	list := make([]sum, 0, len(data)/int(sumSize))
-	for s := range slices.Chunk(data, int(sumSize)) {
-		list = append(list, sum(s))
-	}
-	return list
-}
 
 // sums is the file with the block checksums of a disk. A nil *sums stands for an empty disk.
 type sums struct{ *os.File }
@@ -63,5 +55,5 @@ func (s *sums) read(first uint64, n int) ([]sum, error) {
 			return nil, damage(err)
 		}
 	}
-	return parseSums(data), nil
+	return blockdiff.ParseSums(data, uint64(n))
 }
