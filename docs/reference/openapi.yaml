@@ -2698,6 +2698,34 @@ paths:
       tags:
         - protections
       x-required-role: root
+  /v1/protections/{domain}/backup-mismatch:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-protections-domain-backup-mismatch
+      parameters:
+        - in: path
+          name: domain
+          required: true
+          schema:
+            type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/BackupMismatch'
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: object
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Record that a backup has found an unexplained change in the replica, which raises the mismatch alarm
+      tags:
+        - protections
+      x-required-role: root
   /v1/protections/{domain}/backup-report:
     post:
       description: 'Required role: root.'
@@ -3652,6 +3680,11 @@ components:
           type: integer
         written:
           type: boolean
+      type: object
+    BackupMismatch:
+      properties:
+        cause:
+          type: string
       type: object
     BackupReport:
       properties:
@@ -6703,6 +6736,8 @@ components:
           anyOf:
             - type: boolean
             - type: "null"
+        bitmap:
+          type: string
         consistency:
           type: string
         disks:
@@ -6713,6 +6748,12 @@ components:
             - "null"
         domain:
           type: string
+        earlier_bitmaps:
+          items:
+            type: string
+          type:
+            - array
+            - "null"
         firmware:
           anyOf:
             - $ref: '#/components/schemas/Firmware'
@@ -6816,6 +6857,8 @@ components:
           type: integer
         next_data:
           type: boolean
+        since:
+          type: string
         sums:
           type: integer
       type: object

@@ -233,7 +233,8 @@ const (
 	// The replica failed its rehearsal, so the guest might not work after a failover.
 	// Action: Fix the cause that the alarm reports, then run `hamgr rehearse GUEST`.
 	Rehearsal = "hamgr.protection.rehearsal"
-	// A verification found blocks in which the replica's disks differed from the guest's. hamgr copies them again.
+	// A verification found blocks in which the replica's disks differed from the guest's. hamgr copies them again. An
+	// incremental backup raises the alarm too if a block of the replica has changed without a write.
 	// Action: Check the storage of both hosts, then run `hamgr verify GUEST`. A clean result ends the alarm.
 	Mismatch = "hamgr.protection.mismatch"
 	// The last `hamgr backup` of the guest failed, or none has succeeded within the time set by `--overdue-after`.

@@ -121,6 +121,21 @@ func TestBackupIsReportedWithoutAClaim(t *testing.T) {
 	}
 }
 
+func TestMismatchOfABackupOutlastsLaterBackups(t *testing.T) {
+	w := newBackupWorld(t)
+	c, clean := w.client("h2"), core.Verification{Time: midnight, Backup: "h3", Bytes: 1}
+	guest := func() core.Protection { return w.nodes["h1"].State().Protections["web1"] }
+	w.must(t, clean.Report(guest()))
+	if err := c.ReportBackupMismatch(t.Context(), "web1", apiv1.BackupMismatch{}); !isCode(err, apiv1.CodeBadRequest) {
+		t.Errorf("got %v without a cause, want a bad request", err)
+	}
+	check.Must(t, c.ReportBackupMismatch(t.Context(), "web1", apiv1.BackupMismatch{Cause: "block 7"}))
+	check.Must(t, c.ReportBackup(t.Context(), "web1", apiv1.BackupReport{}))
+	if p := guest(); p.Mismatch != "block 7" || !p.Verified.Time.Equal(clean.Time) {
+		t.Errorf("got the mismatch %q after %+v, want it beside the last verification", p.Mismatch, p.Verified)
+	}
+}
+
 func TestInvalidBackupClaims(t *testing.T) {
 	w := newBackupWorld(t)
 	long := claimOf("h3")

@@ -28,3 +28,14 @@ func (s *Server) reportBackup(r *http.Request, p core.Protection, q apiv1.Backup
 	}
 	return nil, s.agree(r.Context(), c)
 }
+
+// reportBackupMismatch raises the alarm that only a clean verification ends. The last verification stays on record.
+func (s *Server) reportBackupMismatch(r *http.Request, p core.Protection, q apiv1.BackupMismatch) (any, error) {
+	if q.Cause == "" {
+		return nil, apiv1.Failure(apiv1.CodeBadRequest, "", "the cause is missing")
+	}
+	return nil, s.agree(r.Context(), core.Command{
+		Kind: core.ReplicaMismatch, Domain: p.Domain, Generation: p.Generation, Verification: &p.Verified,
+		Cause: safetext.Line(q.Cause, safetext.MaxCause),
+	})
+}

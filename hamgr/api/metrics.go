@@ -59,7 +59,7 @@ var (
 		"state or network, and the health is healthy, full, slow, stalled, failed or unknown.",
 		"node", "kind", "part", "device", "health")
 
-	mismatchDesc   = desc("protection_replica_mismatch", "1 if a verification found that the replica's disks differed, until a later one finds no difference.", "domain")
+	mismatchDesc   = desc("protection_replica_mismatch", "1 if a verification or a backup found that the replica's disks differed, until a verification finds no difference.", "domain")
 	verifiedDesc   = desc("protection_verified_timestamp_seconds", "Unix time at which the last verification of the replica's disks ended.", "domain")
 	verifiedOKDesc = desc("protection_verification_clean", "1 if the last verification compared everything and found no difference.", "domain")
 

@@ -181,6 +181,10 @@ func (s *Server) routes() []route {
 				"when it is no longer read. ?here: Look only on this host."},
 		{"POST /v1/protections/{domain}/backup-report", onlyHosts, s.onAnyLeader(onGuest(s.protection, s.reportBackup)),
 			"BackupReport -> nothing: Record the result of a backup, which raises or clears the backup alarm."},
+		{"POST /v1/protections/{domain}/backup-mismatch", onlyHosts,
+			s.onAnyLeader(onGuest(s.protection, s.reportBackupMismatch)),
+			"BackupMismatch -> nothing: Record that a backup has found an unexplained change in the replica, which " +
+				"raises the mismatch alarm."},
 		{"POST /v1/protections/{domain}/backup-claim", onlyHosts, s.onAnyLeader(s.limitingClaims(taking(s.claimBackup))),
 			"BackupClaimRequest -> BackupTurn: Ask whether a host should make the guest's scheduled backup."},
 		{"POST /v1/backup-claims", onlyHosts,

@@ -14,6 +14,11 @@ type BackupReport struct {
 	Path string `json:"path,omitempty"`
 }
 
+// BackupMismatch tells the cluster that a backup has found a change in the replica that no write explains.
+type BackupMismatch struct {
+	Cause string `json:"cause"`
+}
+
 // BackupClaimRequest asks whether a host should make a guest's scheduled backup. Repeating it renews the claim.
 type BackupClaimRequest struct {
 	Node string `json:"node"`

@@ -80,6 +80,12 @@ type Snapshot struct {
 	XML      string         `json:"xml"` // the guest's definition, with its secrets
 	Firmware *Firmware      `json:"firmware,omitempty"`
 
+	// Bitmap names the backup host's record of the blocks that are written after this snapshot. It is empty if there is
+	// none.
+	Bitmap string `json:"bitmap,omitempty"`
+	// EarlierBitmaps are the bitmaps of earlier snapshots that SnapshotRead.Since can name.
+	EarlierBitmaps []string `json:"earlier_bitmaps,omitempty"`
+
 	// PersistentXML is the definition that the guest's next start would use. It is empty if that is not known.
 	PersistentXML string `json:"persistent_xml,omitempty"`
 	// Autostart is libvirt's autostart setting, as it is when the guest is not protected.

@@ -13,7 +13,13 @@ type SnapshotRead struct {
 	Allocation bool `json:"allocation,omitempty"`
 	// NextData asks for a block number as 8 big-endian bytes. All blocks from First up to that one are empty.
 	NextData bool `json:"next_data,omitempty"`
+	// Since is one of Snapshot.EarlierBitmaps. Blocks that were not written since that snapshot are then not read, and
+	// have the text "unchanged block." in place of a checksum.
+	Since string `json:"since,omitempty"`
 }
+
+// UnchangedSum replaces the checksum of a block that SnapshotRead.Since has excluded.
+const UnchangedSum = "unchanged block."
 
 // The limits of a SnapshotRead.
 const (

@@ -51,6 +51,17 @@ type Backup struct {
 	// Sums lists the .sums files of large disks, whose holes would take long to hash. Releases up to 87524ade ignore
 	// the field, and still compare those files with the images.
 	Sums []File `json:"sums,omitempty"`
+
+	// The next fields are empty in backups from releases up to c35df1a0; see bitmap.go.
+
+	Bitmap string `json:"bitmap,omitempty"` // the backup host's record of the writes since this backup
+	Round  uint64 `json:"round,omitempty"`  // the part of the disks that the next backup with a bitmap compares
+	// Read is how much data the backup host has read to find the changes, or to copy a disk in full.
+	Read uint64 `json:"read_bytes,omitempty"`
+	// ReadAll is the reason why an incremental backup has compared all used blocks.
+	ReadAll  string   `json:"read_all,omitempty"`
+	Mismatch Mismatch `json:"mismatch,omitzero"`
+
 	// Checksum is the SHA-256 of the manifest file, with the digits of this value replaced by zeroes.
 	Checksum string `json:"manifest_sha256,omitempty"`
 

@@ -17,7 +17,7 @@ import (
 //
 // A full backup asks only which blocks are allocated, so every block is read once and hashed once. An incremental
 // backup asks for checksums, and fetches the blocks that differ from the parent. Both skip the ranges that are
-// empty in the snapshot and in the parent.
+// empty in the snapshot and in the parent. bitmap.go spares the backup host most of the reads for those checksums.
 
 const (
 	// requestsAhead limits the requests in flight of each pipeline, and with them the memory in use. The backup host
@@ -71,7 +71,7 @@ func (p *partial) copyDisk(ctx context.Context, i int) error {
 	}
 	defer out.file.Close()
 
-	c, yielder := &copier{from: p.from, index: i, disk: *d, parent: parent}, newYielder()
+	c, yielder := &copier{from: p.filtered(parent), index: i, disk: *d, parent: parent}, newYielder()
 	err = p.writeSums(*d, func(store storeSums) error {
 		c.take = func(b *batch) error {
 			if err := yielder.Yield(ctx, out.drain); err != nil {

@@ -11,8 +11,8 @@
 //	    damaged       the reason, if a verification found damage
 //	    needed-by-*   the path of a backup in another directory that builds on this one
 //
-// Changed blocks are found by comparing checksums, so an incremental backup needs no state on the hosts and works
-// across failovers.
+// Changed blocks are found by comparing checksums, so an incremental backup works across failovers. A bitmap on the
+// backup host only saves reading the blocks that were not written.
 //
 // Everything in a backup directory is untrusted input. The package reads images itself instead of passing them to
 // QEMU, follows no symbolic link inside a backup, and compares every block with its checksum.
@@ -23,7 +23,7 @@
 // Start with backup.go, and then read write.go.
 //
 //	the format  manifest.go, sums*.go, image.go, files.go
-//	writing     source.go, copy.go, partial.go, publish.go, export.go
+//	writing     source.go, copy.go, bitmap.go, partial.go, publish.go, export.go
 //	chains      list.go, chain.go, parent.go, extend.go, dependents.go
 //	restoring   restore.go, guest.go, diskreader.go
 //	verifying   verify.go, scan.go, scrub.go, damage*.go

@@ -16,13 +16,17 @@ const SinceBitmap = "since"
 // the definition, and the checksums for the next incremental backup. A failed read fails the export, even if the
 // program ignores it.
 func Export(ctx context.Context, dir string, from Source, o Options, serve func([]nbd.Export) error) (Backup, error) {
-	return write(ctx, dir, from, o, func(p *partial) error {
-		p.External = true
+	return write(ctx, dir, from, o, true, func(p *partial) error {
 		var exports []nbd.Export
 		reading, fail := context.WithCancelCause(context.Background())
 		defer fail(nil)
 		for i, d := range p.Disks {
-			if err := p.copySums(ctx, i); err != nil {
+			before, err := p.parentSums(d)
+			if err != nil {
+				return err
+			}
+			defer before.close()
+			if err := p.copySums(ctx, i, before); err != nil {
 				return err
 			}
 			now, err := p.openSums(d)
@@ -31,11 +35,6 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 			}
 			defer now.close()
 
-			before, err := p.parentSums(d)
-			if err != nil {
-				return err
-			}
-			defer before.close()
 			exports = append(exports, nbd.Export{
 				Name: d.Target, Size: d.Size, Block: blockSize,
 				Data: &remote{from, i, fail}, Contexts: contexts(before, now),
@@ -49,9 +48,9 @@ func Export(ctx context.Context, dir string, from Source, o Options, serve func(
 }
 
 // copySums stores the checksums of a disk without its data.
-func (p *partial) copySums(ctx context.Context, i int) error {
+func (p *partial) copySums(ctx context.Context, i int, parent *sums) error {
 	return p.writeSums(p.Disks[i], func(store storeSums) error {
-		return p.from.walk(i, nil).Run(ctx, func(s blockdiff.Step) error { return store(s.First, s.Remote) })
+		return p.filtered(parent).walk(i, parent).Run(ctx, func(s blockdiff.Step) error { return store(s.First, s.Remote) })
 	})
 }
 

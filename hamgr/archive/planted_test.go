@@ -77,7 +77,7 @@ func TestBackupIsNotPublishedIfItsDirectoryCannotBeChecked(t *testing.T) {
 		var b Backup
 		var err, setUp error
 		// Only the calls of one goroutine are intercepted, and write starts its own.
-		_, _ = write(t.Context(), dir, newGuest().source(), options(nil), func(p *partial) error {
+		_, _ = write(t.Context(), dir, newGuest().source(), options(nil), false, func(p *partial) error {
 			setUp = errors.Join(p.copyDisk(t.Context(), 0), inject.Files(dir, fail, func() { b, err = p.publish(t.Context()) }))
 			return errors.New("do not publish it again")
 		})

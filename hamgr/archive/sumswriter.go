@@ -26,10 +26,7 @@ func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
 		if !slices.ContainsFunc(list, func(s sum) bool { return s != sum{} }) {
 			return nil
 		}
-		data := make([]byte, 0, len(list)*int(sumSize))
-		for _, s := range list {
-			data = append(data, s[:]...)
-		}
+		data := encodeSums(list)
 		if err := CheckSpace(p.Dir, uint64(len(data))); err != nil {
 			return err
 		}
@@ -45,4 +42,12 @@ func (p *partial) writeSums(d Disk, fill func(storeSums) error) error {
 		return err
 	}
 	return f.Sync()
+}
+
+func encodeSums(list []sum) []byte {
+	data := make([]byte, 0, len(list)*int(sumSize))
+	for _, s := range list {
+		data = append(data, s[:]...)
+	}
+	return data
 }

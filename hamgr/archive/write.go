@@ -2,7 +2,10 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
+	"sync/atomic"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/internal/asuser"
@@ -16,6 +19,11 @@ type Options struct {
 	Protection *apiv1.ProtectRequest
 	Define     Definer
 	Progress   Progress
+
+	// Verified is when a verification last found the replica equal to the guest's disks. It ends an earlier Mismatch.
+	Verified time.Time
+	// Mismatched is called as soon as the bitmap turns out to be wrong. It may be nil.
+	Mismatched func(Mismatch)
 }
 
 // Definer returns a definition that uses the given files, as definition.WithImages does.
@@ -24,7 +32,7 @@ type Definer func(xml string, files map[string]string) (string, error)
 // Write adds a backup to dir. It opens the result the way a restore would before it reports success. A failed call
 // leaves nothing behind, and the data of earlier backups is never modified.
 func Write(ctx context.Context, dir string, from Source, o Options) (Backup, error) {
-	return write(ctx, dir, from, o, func(p *partial) error {
+	return write(ctx, dir, from, o, false, func(p *partial) error {
 		for i := range p.Disks {
 			if err := p.copyDisk(ctx, i); err != nil {
 				return err
@@ -41,14 +49,37 @@ type partial struct {
 	parent   *Chain
 	define   Definer
 	progress *progress
+
+	bitmap    string        // that of the parent, or empty if all checksums are compared
+	spotRound uint64        // see spotRounds
+	read      atomic.Uint64 // see Backup.Read
 }
 
-// write creates a hidden directory, lets fill write the disks into it, and publishes it as a backup.
-func write(ctx context.Context, dir string, from Source, o Options, fill func(*partial) error) (Backup, error) {
-	p := &partial{from: from, parent: o.Since, define: o.Define, Backup: Backup{
+// write creates a hidden directory, lets fill write the disks into it, and publishes it as a backup. If the bitmap is
+// wrong, it starts again without it, because the disks that are already written have relied on it too.
+func write(
+	ctx context.Context, dir string, from Source, o Options, external bool, fill func(*partial) error,
+) (Backup, error) {
+	b := Backup{
 		Format: format, Domain: from.Domain, UUID: from.UUID, Time: from.Time, Consistency: from.Consistency,
-		Autostart: from.Autostart, Missing: o.Missing, Protection: o.Protection,
-	}}
+		Autostart: from.Autostart, Missing: o.Missing, Protection: o.Protection, External: external, Bitmap: from.Bitmap,
+	}
+	written, err := writeOnce(ctx, dir, b, from, o, fill)
+	if !errors.Is(err, errWrongBitmap) {
+		return written, err
+	}
+	b.Mismatch = Mismatch{Time: time.Now(), Cause: err.Error()}
+	if o.Mismatched != nil {
+		o.Mismatched(b.Mismatch)
+	}
+	return writeOnce(ctx, dir, b, from, o, fill)
+}
+
+// writeOnce is one attempt of write. b is the manifest without its disks.
+func writeOnce(
+	ctx context.Context, dir string, b Backup, from Source, o Options, fill func(*partial) error,
+) (Backup, error) {
+	p := &partial{Backup: b, from: from, parent: o.Since, define: o.Define}
 	for _, d := range from.Disks {
 		p.Disks = append(p.Disks, Disk{Target: d.Target, Size: d.Size})
 	}
@@ -56,10 +87,10 @@ func write(ctx context.Context, dir string, from Source, o Options, fill func(*p
 		return Backup{}, err
 	}
 	p.progress = &progress{report: o.Progress, total: p.Size()}
-	return asuser.Get(asuser.ForDirectory(dir), func() (Backup, error) { return p.writeIn(ctx, dir, fill) })
+	return asuser.Get(asuser.ForDirectory(dir), func() (Backup, error) { return p.writeIn(ctx, dir, o.Verified, fill) })
 }
 
-func (p *partial) writeIn(ctx context.Context, dir string, fill func(*partial) error) (Backup, error) {
+func (p *partial) writeIn(ctx context.Context, dir string, verified time.Time, fill func(*partial) error) (Backup, error) {
 	dir, err := prepare(dir)
 	if err != nil {
 		return Backup{}, err
@@ -71,9 +102,11 @@ func (p *partial) writeIn(ctx context.Context, dir string, fill func(*partial) e
 	defer lock.Close()
 	p.Dir = lock.Name()
 	defer func() { _ = removeAll(p.Dir) }() // on success it has been renamed
+	p.follow(verified)
 	if err := fill(p); err != nil {
 		return Backup{}, err
 	}
+	p.Read = p.read.Load()
 	return p.publish(ctx)
 }
 

@@ -41,6 +41,11 @@ func (c *Client) ReportBackup(ctx context.Context, domain string, r apiv1.Backup
 	return c.Do(ctx, http.MethodPost, protectionPath(domain)+"/backup-report", r, nil)
 }
 
+// ReportBackupMismatch raises the mismatch alarm of a protected guest. It fails if the leader is too old for that.
+func (c *Client) ReportBackupMismatch(ctx context.Context, domain string, m apiv1.BackupMismatch) error {
+	return c.Do(ctx, http.MethodPost, protectionPath(domain)+"/backup-mismatch", m, nil)
+}
+
 // ClaimBackup requests, renews or ends a host's claim to the scheduled backup of a guest.
 func (c *Client) ClaimBackup(ctx context.Context, domain string, q apiv1.BackupClaimRequest) (apiv1.BackupTurn, error) {
 	return send[apiv1.BackupTurn](ctx, c, http.MethodPost, protectionPath(domain)+"/backup-claim", q)

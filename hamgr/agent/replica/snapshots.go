@@ -39,6 +39,8 @@ func (h *Host) Snapshot(p core.Protection) (apiv1.Snapshot, error) {
 	}
 	if s.Own != nil {
 		out.Consistency = apiv1.WasOff
+	} else { // Otherwise the bitmap ends with this snapshot.
+		out.Bitmap, out.EarlierBitmaps = s.Snapshot.Bitmap, s.Snapshot.EarlierBitmaps()
 	}
 
 	for _, d := range s.Hello.Disks {

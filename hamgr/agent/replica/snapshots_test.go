@@ -157,3 +157,16 @@ func TestOlderCopiesLackTheLastWrites(t *testing.T) {
 		t.Error("got the last writes in the older copy, want them only in the newest")
 	}
 }
+
+func TestOnlyARunningGuestHasBitmaps(t *testing.T) {
+	running, _ := protectedSite(t)
+	for c, tracked := range map[*site]bool{running: true, offSite(t): false} {
+		first, err := c.Snapshot(c.guest())
+		must(t, err)
+		second, err := c.Snapshot(c.guest())
+		must(t, err)
+		if (first.Bitmap != "") != tracked || strings.Join(second.EarlierBitmaps, ",") != first.Bitmap {
+			t.Errorf("%s: got the bitmap %q, and then the earlier ones %q", c.guest().Phase, first.Bitmap, second.EarlierBitmaps)
+		}
+	}
+}

@@ -36,10 +36,11 @@ type backupResult struct {
 	Warnings  []string `json:"warnings,omitempty"`
 	Pruned    []string `json:"pruned,omitempty"` // the directories that were removed
 
-	isWindows bool // the guest runs Windows
+	isWindows  bool // the guest runs Windows
+	lacksAlarm bool // the cluster is known not to have the alarm that Mismatch would need
 }
 
-// createAndPrune backs up one guest and reports the result. If only the pruning fails, it returns both values.
+// createAndPrune backs up one guest and reports the result. If only a later step fails, it returns both values.
 func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 	ctx := cmd.Context()
 	r, err := j.create(ctx)
@@ -47,7 +48,9 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 		_ = j.report(cmd, "", err)
 		return nil, err
 	}
-	if j.prunes(cmd) {
+	if r.Mismatch != (archive.Mismatch{}) { // The older backups may have the only good data.
+		err = j.noteMismatch(ctx, &r)
+	} else if j.prunes(cmd) {
 		var verdicts []archive.Verdict
 		if verdicts, err = archive.Prune(ctx, j.dir, j.guest, j.policy); err != nil {
 			err = fmt.Errorf("%s was backed up, but its old backups could not be pruned: %w", j.guest, err)
@@ -106,7 +109,7 @@ func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
 	for _, warning := range r.Warnings {
 		j.warn("%s", warning)
 	}
-	if r.Backup, err = j.write(ctx, source, parent); err != nil {
+	if r.Backup, err = j.write(ctx, source, j.options(ctx, parent, &r)); err != nil {
 		return r, j.notBackedUp(err)
 	}
 	if d, err := guestxml.Parse(source.XML); err == nil {
@@ -121,7 +124,7 @@ func (j *backupJob) notBackedUp(err error) error {
 }
 
 // write stores the snapshot as a backup, or serves it to the program given with --nbd.
-func (j *backupJob) write(ctx context.Context, source archive.Source, parent *archive.Chain) (archive.Backup, error) {
+func (j *backupJob) write(ctx context.Context, source archive.Source, o archive.Options) (archive.Backup, error) {
 	var contents guestxml.Contents
 	for _, d := range source.Disks {
 		contents.Disks = append(contents.Disks, d.Target)
@@ -138,10 +141,9 @@ func (j *backupJob) write(ctx context.Context, source archive.Source, parent *ar
 	}
 
 	source.XML = xml
-	protection := j.protection(ctx)
 	bar := j.progress("reading its replica on %s", source.Node)
 	defer bar.End()
-	o := archive.Options{Since: parent, Missing: missing, Protection: protection, Define: definition.WithImages, Progress: bar.Set}
+	o.Missing, o.Progress = missing, bar.Set
 	if j.socket == "" {
 		return archive.Write(ctx, j.dir, source, o)
 	}
@@ -152,12 +154,22 @@ func (j *backupJob) write(ctx context.Context, source archive.Source, parent *ar
 	})
 }
 
-// protection returns the guest's options, or nil. A backup without them is better than none.
-func (j *backupJob) protection(ctx context.Context) *apiv1.ProtectRequest {
+// options returns the options of a backup with what the cluster knows about the guest. A backup without that is better
+// than none.
+func (j *backupJob) options(ctx context.Context, parent *archive.Chain, r *backupResult) archive.Options {
+	o := archive.Options{Since: parent, Define: definition.WithImages}
+	o.Mismatched = func(m archive.Mismatch) { // Comparing everything can take hours, and can fail.
+		r.lacksAlarm = j.reportMismatch(ctx, m) != nil
+		j.warn("%s; comparing all blocks of %s", m.Cause, j.guest)
+	}
 	p, err := client.Get[apiv1.Guest](ctx, j.Client(), command.ProtectionPath(j.guest)+"?brief")
 	if err != nil {
 		j.warn("the backup of %s will not contain its options of protection: %v", j.guest, err)
-		return nil
+		return o
 	}
-	return new(guestfile.RequestOf(p.Protection))
+	o.Protection, r.lacksAlarm = new(guestfile.RequestOf(p.Protection)), p.Mismatch == ""
+	if p.Verified.Clean() {
+		o.Verified = p.Verified.Time
+	}
+	return o
 }

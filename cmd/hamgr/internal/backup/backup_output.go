@@ -48,6 +48,11 @@ func (r backupResult) describe(w io.Writer) {
 		what += ", the changes since " + filepath.Base(r.Since)
 	}
 	fmt.Fprintf(w, "%s is backed up in %s: %s, in %.1f s\n", r.Domain, r.Dir, what, r.Seconds)
+	if r.ReadAll != "" {
+		fmt.Fprintf(w, "Read all %d MiB of its data to find the changes, because %s.\n", r.Read>>20, printable(r.ReadAll))
+	} else if r.Since != "" {
+		fmt.Fprintf(w, "Read %d MiB: the blocks that were written since then, and a sample of the others.\n", r.Read>>20)
+	}
 	switch r.Consistency {
 	case apiv1.Frozen:
 		fmt.Fprintf(w, "Its file systems were frozen for %.0f ms.\n", r.FrozenMS)

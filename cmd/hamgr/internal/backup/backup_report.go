@@ -10,7 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/hamgr/client"
+	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // report tells the cluster the result, so that it raises or clears the alarm. An interruption is not a failure.
@@ -35,6 +37,29 @@ func (j *backupJob) report(cmd *cobra.Command, path string, failure error) error
 		j.warn("the cluster has not recorded this backup, so its backup alarm may be wrong: %v", err)
 	}
 	return err
+}
+
+// noteMismatch warns that this backup or an earlier one has found a wrong bitmap, and makes sure of the alarm. If the
+// cluster does not record it, as with a leader of an older release, the error raises the backup alarm instead.
+func (j *backupJob) noteMismatch(ctx context.Context, r *backupResult) error {
+	warning := fmt.Sprintf("earlier backups or the replica may be wrong, so nothing is pruned until hamgr verify %s "+
+		"finds no difference: %s", shell.Arg(j.guest), r.Mismatch.Cause)
+	r.Warnings = append(r.Warnings, warning)
+	j.warn("%s", warning)
+	if !r.lacksAlarm {
+		return nil
+	}
+	if err := j.reportMismatch(ctx, r.Mismatch); err != nil {
+		return fmt.Errorf("%s was backed up, but %s; run hamgr verify %s. The mismatch alarm could not be raised: %s",
+			j.guest, printable(r.Mismatch.Cause), shell.Arg(j.guest), err.Error()) // Its code would mislead.
+	}
+	return nil
+}
+
+func (j *backupJob) reportMismatch(ctx context.Context, m archive.Mismatch) error {
+	ctx, cancel := cleanupContext(ctx)
+	defer cancel()
+	return j.Client().ReportBackupMismatch(ctx, j.guest, apiv1.BackupMismatch{Cause: m.Cause})
 }
 
 // reportNoDirectory fails the backups of a timer that has not been configured. That raises their alarms, whereas a

@@ -29,6 +29,7 @@ type backupHost struct {
 	mu       sync.Mutex // guards the remaining fields
 	night    int
 	addedVDB bool   // to the persistent definition
+	bitmaps  bool   // the guest runs, and its bitmaps miss every change
 	devices  string // further ones in the definition
 
 	noAutostart bool
@@ -88,6 +89,9 @@ func (h *backupHost) snapshot(w http.ResponseWriter, r *http.Request) {
 		Autostart: new(!h.noAutostart),
 		Time:      time.Date(2020, 1, h.night, 12, 0, 0, 0, time.UTC),
 		Disks:     []apiv1.SnapshotDisk{{Target: "vda", Size: wire.SumBlock}}}
+	if h.bitmaps {
+		s.Consistency, s.Bitmap, s.EarlierBitmaps = apiv1.Frozen, fmt.Sprint(h.night), []string{fmt.Sprint(h.night - 1)}
+	}
 	if h.addedVDB {
 		s.PersistentXML = definition("vda", "vdb")
 	}
@@ -98,7 +102,9 @@ func (h *backupHost) read(w http.ResponseWriter, r *http.Request) {
 	var q apiv1.SnapshotRead
 	_ = json.NewDecoder(r.Body).Decode(&q)
 	block := bytes.Repeat([]byte{byte(h.night)}, wire.SumBlock)
-	if sum := wire.SumOf(block); q.Sums > 0 {
+	if sum := wire.SumOf(block); q.Since != "" {
+		_, _ = w.Write([]byte(apiv1.UnchangedSum))
+	} else if q.Sums > 0 {
 		_, _ = w.Write(sum[:])
 	} else if len(q.Blocks) > 0 {
 		_, _ = w.Write(block)

@@ -67,20 +67,28 @@ func (r *Reader) readSnapshot(ctx context.Context, q apiv1.SnapshotRead, under i
 	return data, r.runAll(ctx, reads)
 }
 
-// snapshotSums returns the requested checksums. It does not read blocks that are known to be empty.
+// snapshotSums returns the requested checksums. It does not read blocks that are known to be empty or unchanged.
 func (r *Reader) snapshotSums(ctx context.Context, q apiv1.SnapshotRead, under io.ReaderAt) ([]byte, error) {
-	allocated, err := r.Snapshot.Allocation(q.Disk, q.First, q.Sums, under)
+	written, err := r.Snapshot.Written(q.Since, q.Disk, q.First, q.Sums)
 	if err != nil {
 		return nil, err
 	}
+	var allocated []byte
+	if slices.Contains(written, true) { // The allocation takes system calls for each block.
+		if allocated, err = r.Snapshot.Allocation(q.Disk, q.First, q.Sums, under); err != nil {
+			return nil, err
+		}
+	}
+	sums := make([]byte, q.Sums*sumSize)
 	var used []uint64
 	for i := range q.Sums {
-		if allocated[i] != 0 {
+		if !written[i] {
+			copy(sums[i*sumSize:], apiv1.UnchangedSum)
+		} else if allocated[i] != 0 {
 			used = append(used, q.First+i)
 		}
 	}
 
-	sums := make([]byte, q.Sums*sumSize)
 	var reads []func() error
 	for blocks := range neighbours(used) {
 		reads = append(reads, func() error {
