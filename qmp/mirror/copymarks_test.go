@@ -37,9 +37,12 @@ func TestCopyMarksCopiesOnlyOursThatRecord(t *testing.T) {
 		}
 		return nil, err
 	}))
-	check.Must(t, CopyMarks(t.Context(), c, "top", "base"))
+	guard := Guard{"filter", "seal"}
+	check.Must(t, CopyMarks(t.Context(), c, "unmarked", "base", guard))
+	check.Must(t, CopyMarks(t.Context(), c, "top", "base", guard))
 
 	want := []string{
+		`block-dirty-bitmap-disable {"name":"seal","node":"filter"}`,
 		`block-dirty-bitmap-add {"granularity":1048576,"name":"a","node":"base"}`,
 		`block-dirty-bitmap-merge {"bitmaps":[{"name":"a","node":"top"}],"node":"base","target":"a"}`,
 		`block-dirty-bitmap-merge {"bitmaps":[{"name":"b","node":"top"}],"node":"base","target":"b"}`,
@@ -51,7 +54,7 @@ func TestCopyMarksCopiesOnlyOursThatRecord(t *testing.T) {
 
 func TestCopyMarksFailsWithoutTheListOfBitmaps(t *testing.T) {
 	q := &fakeJob{refusals: map[string]error{"query-named-block-nodes": errors.New("refused")}}
-	if err := CopyMarks(t.Context(), q.client(), "top", "base"); err == nil {
+	if err := CopyMarks(t.Context(), q.client(), "top", "base", Guard{}); err == nil {
 		t.Error("got no error, want the refusal")
 	}
 }

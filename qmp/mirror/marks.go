@@ -40,9 +40,12 @@ func ListMarks(ctx context.Context, c *qmp.Client) (marks []DiskMark, err error)
 	return marks, nil
 }
 
-// CopyMarks gives a node all marks of another one that has the same size, or none after an error. It can be repeated.
-// It examines every image, and waits for the guest's disk requests.
-func CopyMarks(ctx context.Context, c *qmp.Client, from, to string) error {
+// Guard is a disabled dirty bitmap, with its full name. Its node exists only for as long as some condition holds.
+type Guard struct{ Node, Bitmap string }
+
+// CopyMarks gives a node all marks of another one that has the same size, or none after an error. It fails unless the
+// guard exists at that very moment. It can be repeated. It examines every image, and waits for the guest's disk requests.
+func CopyMarks(ctx context.Context, c *qmp.Client, from, to string, guard Guard) error {
 	list, err := nodes(ctx, c)
 	if err != nil {
 		return err
@@ -65,7 +68,11 @@ func CopyMarks(ctx context.Context, c *qmp.Client, from, to string) error {
 		fill.Data["bitmaps"] = []map[string]string{{"node": from, "name": b.Name}}
 		actions = append(actions, fill)
 	}
-	return transaction(ctx, c, actions)
+	if len(actions) == 0 {
+		return nil
+	}
+	check := action{"block-dirty-bitmap-disable", map[string]any{"node": guard.Node, "name": guard.Bitmap}}
+	return transaction(ctx, c, slices.Insert(actions, 0, check))
 }
 
 // StartMark starts a mark that has no name yet. It covers every write that reaches one of the disks from now on. A

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/internal/diskload"
 	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/volume"
@@ -130,4 +132,36 @@ func TestGuestIsResumedIfTheDaemonDiesInThePause(t *testing.T) {
 	l.killDaemonInPause(moveToSlow)
 	awaitOn(t, l.Bed, "h1", "virsh domblklist g1 | grep -q "+slowDir+" || "+moveToSlow)
 	l.wantSwitched(writer, strings.TrimSpace(saidOn(t, l.Bed, "h1", "ls "+slowDir+"/*.raw")), limits)
+}
+
+// TestMovedDiskNeedsNoComparison moves the disk of a guest that keeps writing: to each format, and once with a daemon
+// that dies in the pause for the pivot.
+func TestMovedDiskNeedsNoComparison(t *testing.T) {
+	l, _ := busyLab(t, loadImage, slowDir)
+	tell(t, l.Bed, "h1", "protect", "g1", "--mode", "restart", "--backup", "h2")
+	for _, c := range []struct {
+		name string
+		move func()
+	}{
+		{"a move to qcow2", func() { onHost(t, l.Bed, "h1", "hamgr disks g1 --move /var/log/lab --disk vda --format qcow2 --yes") }},
+		{"a crash", func() {
+			l.killDaemonInPause(moveToSlow)
+			awaitOn(t, l.Bed, "h1", "virsh domblklist g1 | grep -q "+slowDir+" || "+moveToSlow)
+			tell(t, l.Bed, "h1", "protect", "g1")
+		}},
+		{"a move to raw", func() { onHost(t, l.Bed, "h1", "hamgr disks g1 --move /var/log/lab --disk vda --format raw --yes") }},
+	} {
+		writer := l.run(diskload.Load{Stride: 64 << 10, Rate: 8}) // It is slow, so that no later write hides a lost one.
+		c.move()
+		await(t, l.Bed, "g1 is protected", func(_ apiv1.Status, p *apiv1.ProtectionStatus) bool {
+			return p != nil && p.Phase == core.Protected && p.Stats != nil && p.Stats.Resync != nil
+		})
+		r, err := writer.Stop()
+		must(t, err)
+		resync := protectedNow(t, l.Bed).Stats.Resync
+		if v := verifyGuest(t, l.Bed); !v.Clean() || resync.Method != apiv1.ResyncBitmap || r.Completed == 0 {
+			t.Fatalf("%s: got %+v after %d writes and the resync %+v, want no mismatch after a bitmap resync",
+				c.name, v, r.Completed, resync)
+		}
+	}
 }

@@ -16,6 +16,7 @@
 package blockjob
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -121,18 +122,51 @@ func (j Job) MayComplete(ctx context.Context) (bool, error) {
 	return sealed, nil
 }
 
-// CarryMarks lets the dirty bitmaps of package mirror outlast a merge. Call it once the job is ready, because the
-// copies also record all that the job writes afterwards.
-func (j Job) CarryMarks(ctx context.Context) error {
+// CarryMarks lets the dirty bitmaps of package mirror outlast the job's pivot, by copying them to its destination. The
+// copies have the guest's earlier writes, and record the later ones as the job repeats them. They thus stay right
+// whoever completes the job. After an error, the destination has gained no bitmap, and a resync compares checksums.
+//
+// The job must be ready, because until then it may skip zeroes that its destination already has. It must also still be
+// running, because the source misses the writes after a pivot. The seal proves that.
+//
+// QEMU does not report the destination of a full copy, so that is the first of the given nodes that exists.
+func (j Job) CarryMarks(ctx context.Context, destinations ...string) error {
 	chain, err := j.chain(ctx)
 	if err != nil {
 		return err
 	}
-	images, err := j.watched(chain)
+	filter, err := j.filter(ctx, chain)
 	if err != nil {
 		return err
 	}
-	return mirror.CopyMarks(ctx, j.Monitor, images[0].Name, images[len(images)-1].Name)
+	if state, err := j.state(ctx); err != nil || !state.Ready {
+		return cmp.Or(err, errors.New("the block job is not ready"))
+	}
+	from, to, err := j.ends(ctx, chain, destinations)
+	if err != nil {
+		return err
+	}
+	return mirror.CopyMarks(ctx, j.Monitor, from, to, mirror.Guard{Node: filter.Name, Bitmap: seal})
+}
+
+// ends returns the nodes that receive the guest's writes before and after the pivot.
+func (j Job) ends(ctx context.Context, chain chain, destinations []string) (from, to string, err error) {
+	if j.Kind == Merge {
+		images, err := j.watched(chain)
+		if err != nil {
+			return "", "", err
+		}
+		return images[0].Name, images[1].Name, nil
+	}
+	nodes, err := j.nodes(ctx)
+	if err != nil {
+		return "", "", err
+	}
+	i := slices.IndexFunc(destinations, func(name string) bool { return nodes[name] != nil })
+	if i < 0 {
+		return "", "", errors.New("QEMU did not report the destination of the block job")
+	}
+	return j.Node, destinations[i], nil
 }
 
 // Release undoes what an interrupted Start may have left of a merge, so that the job can be cancelled.

@@ -13,3 +13,9 @@ func TestEveryQEMUSurvivesEventsDuringAScan(t *testing.T) {
 		t.Run(string(v), func(t *testing.T) { testEventsDuringAScan(t, v) })
 	}
 }
+
+func TestMarksOutlastACopyInEveryQEMU(t *testing.T) {
+	for _, v := range blockjobtest.Versions {
+		t.Run(string(v), func(t *testing.T) { testMarksOutlastACopy(t, v) })
+	}
+}

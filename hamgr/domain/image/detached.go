@@ -46,9 +46,15 @@ func detachedNodes(before, now *libvirtxml.Domain, mirrored []Disk) (nodes []str
 			continue
 		}
 		done = append(done, index)
-		for _, layer := range []string{"format", "slice-sto", "storage"} {
-			nodes = append(nodes, fmt.Sprintf("libvirt-%d-%s", index, layer))
-		}
+		nodes = append(nodes, nodesOfImage(index)...)
+	}
+	return nodes
+}
+
+// nodesOfImage returns the names that the block nodes of the image with libvirt's number can have, from top to bottom.
+func nodesOfImage(index uint) (nodes []string) {
+	for _, layer := range []string{"format", "slice-sto", "storage"} {
+		nodes = append(nodes, fmt.Sprintf("libvirt-%d-%s", index, layer))
 	}
 	return nodes
 }

@@ -76,13 +76,16 @@ func stateOfDisk(d *libvirtxml.Domain, target string) diskState {
 }
 
 func (l libvirtDisk) copy(ctx context.Context, to newImage, format string, beforePivot func() error) error {
-	return runOrGiveUp(ctx, l.host, l.guest, blockJob{
-		operation:   "copy disk " + l.target + " of",
-		disk:        l.target,
-		kind:        libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY,
-		progress:    l.progress,
-		cleanUp:     func() { l.cleanUp(ctx) },
-		beforePivot: beforePivot,
+	return runOrGiveUp(ctx, l.host, l.guest, l.copyJob(ctx, to, format, beforePivot))
+}
+
+func (l libvirtDisk) copyJob(ctx context.Context, to newImage, format string, beforePivot func() error) blockJob {
+	job := blockJob{
+		operation: "copy disk " + l.target + " of",
+		disk:      l.target,
+		kind:      libvirt.DOMAIN_BLOCK_JOB_TYPE_COPY,
+		progress:  l.progress,
+		cleanUp:   func() { l.cleanUp(ctx) },
 		start: func(d *libvirt.Domain) error {
 			dest, flags, err := to.copyArguments(format)
 			if err != nil {
@@ -90,7 +93,33 @@ func (l libvirtDisk) copy(ctx context.Context, to newImage, format string, befor
 			}
 			return d.BlockCopy(l.target, dest, &libvirt.DomainBlockCopyParameters{}, flags)
 		},
-	})
+	}
+	job.beforePivot = func() error {
+		_ = l.carryMarks(ctx, job) // Without the dirty bitmaps, the next resync compares checksums.
+		return beforePivot()
+	}
+	return job
+}
+
+// carryMarks gives the destination of a ready copy the disk's dirty bitmaps, so that the guest's replica stays usable.
+func (l libvirtDisk) carryMarks(ctx context.Context, job blockJob) error {
+	i, err := l.host.Inspect(ctx, l.guest)
+	if err != nil {
+		return err
+	}
+	if err := l.responding(ctx, i.Domain); err != nil { // A stalled image would stop the whole guest.
+		return err
+	}
+	scan, err := job.scanOf(ctx, l.host, l.guest)
+	if err != nil {
+		return err
+	}
+	for _, disk := range guestxml.WritableDisks(i.Domain) {
+		if disk.Target.Dev == l.target && disk.Mirror != nil && disk.Mirror.Source != nil {
+			return scan.CarryMarks(ctx, nodesOfImage(disk.Mirror.Source.Index)...)
+		}
+	}
+	return errBlockJobGone
 }
 
 // copyArguments returns the XML and the flags for a block copy to the image.

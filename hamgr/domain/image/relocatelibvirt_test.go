@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"libvirt.org/go/libvirt"
@@ -90,4 +92,74 @@ func TestStateIsUnknownWithoutAnAnswerAboutJobs(t *testing.T) {
 	h := &rawDiskHost{handle: new(libvirt.Domain)} // libvirt rejects this handle.
 	_, err := libvirtDisk{host: h, guest: "mover", target: "vda"}.state(t.Context())
 	wantError(t, err, "virDomainGetBlockJobInfo")
+}
+
+// readyCopyHost is the guestHost of a guest whose disk vda has a dirty bitmap, and a copy that is ready.
+type readyCopyHost struct {
+	rawDiskHost
+	failAt  int // the number of the call of Inspect that fails, or 0
+	refuse  string
+	actions string // of the transactions
+}
+
+func (h *readyCopyHost) Inspect(ctx context.Context, name string) (virt.Info, error) {
+	if h.failAt--; h.failAt == 0 {
+		return virt.Info{}, errors.New("no libvirt")
+	}
+	return h.rawDiskHost.Inspect(ctx, name)
+}
+
+func (h *readyCopyHost) Monitor(string) *qmp.Client {
+	replies := map[string]string{
+		"query-block": `[{"qdev": "a", "inserted": {"node-name": "top"}}]`,
+		"query-named-block-nodes": `[{"node-name": "top", "dirty-bitmaps": [{"name": "hamgr-mark", "recording": true}]},
+			{"node-name": "filter", "drv": "mirror_top"}, {"node-name": "libvirt-6-format"},
+			{"node-name": "libvirt-7-storage"}, {"node-name": "libvirt-7-format"}]`,
+		"query-blockstats": `[{"node-name": "top"}, {"node-name": "filter", "parent": {"node-name": "top"}}]`,
+		"query-block-jobs": `[{"device": "copy-vda-top", "ready": true}]`,
+		"transaction":      `{}`,
+	}
+	return qmp.New(qmptest.NewMonitor(func(command string, args json.RawMessage, _ []*os.File) (any, error) {
+		if command == h.refuse {
+			return nil, errors.New("refused")
+		}
+		if command == "transaction" {
+			h.actions += string(args)
+		}
+		return json.RawMessage(replies[command]), nil
+	}))
+}
+
+func TestCopyGetsTheDirtyBitmapsButPivotsWithoutThemToo(t *testing.T) {
+	const mirror = `<mirror type='file' job='copy'><source file='/new' index='%d'/></mirror>`
+	copying := fmt.Sprintf(mirror, 7)
+	for name, c := range map[string]struct {
+		mirror, refuse string
+		failAt         int
+		stalled        error
+		carried        bool
+	}{
+		"a ready copy":          {mirror: copying, carried: true},
+		"no copy":               {},
+		"no destination":        {mirror: `<mirror job='copy'/>`},
+		"an unknown node":       {mirror: fmt.Sprintf(mirror, 8)},
+		"a stalled image":       {mirror: copying, stalled: errors.New("stalled")},
+		"no definition":         {mirror: copying, failAt: 1},
+		"no definition later":   {mirror: copying, failAt: 2},
+		"a refused transaction": {mirror: copying, refuse: "transaction"},
+	} {
+		h := &readyCopyHost{refuse: c.refuse, failAt: c.failAt}
+		h.definition = domainFromXML(t, `<devices>
+			<disk type='file'><source file='/b'/><target dev='vdb'/>`+fmt.Sprintf(mirror, 6)+`</disk>
+			<disk type='file'><source file='/a'/><target dev='vda'/><alias name='a'/>`+c.mirror+`</disk></devices>`)
+		disk := libvirtDisk{host: h, target: "vda"}
+		disk.responding = func(context.Context, *libvirtxml.Domain) error { return c.stalled }
+		verdict := errors.New("the caller's verdict")
+
+		err := disk.copyJob(t.Context(), newImage{}, "raw", func() error { return verdict }).beforePivot()
+		carried := strings.Contains(h.actions, `"node":"top"}],"node":"libvirt-7-format"`)
+		if !errors.Is(err, verdict) || carried != c.carried || !carried && h.actions != "" {
+			t.Errorf("%s: got %v after the actions %s, want %v, and carried = %t", name, err, h.actions, verdict, c.carried)
+		}
+	}
 }
