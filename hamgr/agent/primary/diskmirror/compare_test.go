@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -36,11 +37,13 @@ func (filledExport) Read(b []byte, offset uint64) error {
 
 func TestEmptyBlocksAreNotRead(t *testing.T) {
 	used := nbd.Block{HasData: true}
-	r := reader{export: filledExport{blocks: []nbd.Block{used, used, {}, used, used}}, mirror: &Mirror{}}
+	r := reader{export: filledExport{blocks: []nbd.Block{used, used, {}, used, used}}, size: 5 * block, mirror: &Mirror{}}
 	r.stall = time.NewTimer(time.Hour)
 	sum := func(value byte) wire.Sum { return wire.SumOf(bytes.Repeat([]byte{value}, wire.SumBlock)) }
 	want := []wire.Sum{sum(1), sum(2), {}, sum(4), sum(5)}
-	got, err := r.sums(0, 5*wire.SumBlock)
+	wait, err := r.sums(0, 5)
+	check.Must(t, err)
+	got, err := wait()
 	if err = errors.Join(err, r.mirror.reads.Wait()); err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %x and error %v, want %x", got, err, want)
 	}
@@ -128,7 +131,7 @@ func TestChecksumsAreReadInOrdinaryRequests(t *testing.T) {
 	for limit, want := range map[int]error{inflight.RequestSize: nil, 0: syscall.E2BIG} {
 		r, _ := newThinReader(t, size, nil)
 		r.export = limitedExport{full, limit}
-		_, err := r.sums(0, size)
+		_, err := r.sums(0, size/block)
 		if later := r.mirror.reads.Wait(); !errors.Is(err, want) || later != nil {
 			t.Errorf("limit %d: got %v and later %v, want only %v", limit, err, later, want)
 		}
@@ -177,5 +180,134 @@ func TestReadsOfChecksumRequestsOverlap(t *testing.T) {
 		if err := r.mirror.compare(r, func(uint64) {}); err != nil || time.Since(began) > requests*readTime/2 {
 			t.Errorf("got %v after %v, want at most half the time of all reads", err, time.Since(began))
 		}
+	})
+}
+
+func TestRunsAreSplitAtTheLimit(t *testing.T) {
+	const selected = "xxxxx..x.xx"
+	parts := runs(uint64(len(selected)), 3, func(i uint64) bool { return selected[i] == 'x' })
+	if got, want := maps.Collect(parts), map[uint64]uint64{0: 3, 3: 2, 7: 1, 9: 2}; !maps.Equal(got, want) {
+		t.Errorf("got the lengths %v, want %v", got, want)
+	}
+}
+
+func TestShortLastBlockIsComparedAndSent(t *testing.T) {
+	const size = sumsAtOnce + block + 512
+	r, _ := newThinReader(t, size, nil)
+	r.export = shortExport{size: size}
+	ours, theirs := socketPair(t)
+	defer theirs.Close()
+	r.mirror.session.Sender = wire.NewSender(ours)
+	go answerSums(wire.NewReceiver(theirs), blocks{}, true, 30) // compare reports a missing answer.
+	var progress []uint64
+	check.Must(t, r.mirror.compare(r, func(at uint64) { progress = append(progress, at) }))
+	check.Must(t, r.mirror.reads.Wait())
+	writes := r.mirror.queue.open().writes
+	if len(writes) != 1 || writes[0].Offset != size-512 || writes[0].Length != 512 || !slices.Equal(progress, []uint64{0, sumsAtOnce}) {
+		t.Errorf("got %d writes with the progress %v, want the last 512 bytes in the second step", len(writes), progress)
+	}
+}
+
+// shortExport has data in its last block. It rejects requests beyond its end.
+type shortExport struct {
+	scatteredExport
+	size uint64
+}
+
+func (e shortExport) Blocks(offset, length, _ uint64) (list []nbd.Block, _ error) {
+	if offset+length > e.size {
+		return nil, syscall.EINVAL
+	}
+	for at := offset; at < offset+length; at += block {
+		list = append(list, nbd.Block{HasData: at+block > e.size})
+	}
+	return list, nil
+}
+
+func (e shortExport) Read(b []byte, offset uint64) error {
+	if offset+uint64(len(b)) > e.size {
+		return syscall.EINVAL
+	}
+	b[0] = 1
+	return nil
+}
+
+// unmappable cannot list its blocks.
+type unmappable struct{ scatteredExport }
+
+func (unmappable) Blocks(_, _, _ uint64) ([]nbd.Block, error) { return nil, syscall.EIO }
+
+func TestFailedListOfBlocksEndsAComparison(t *testing.T) {
+	r, _ := newThinReader(t, sumsAtOnce, nil)
+	r.export = unmappable{}
+	if err := r.mirror.compare(r, func(uint64) {}); !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+}
+
+// The answer is awaited at the end of the disk, when enough requests are in flight, or before a question about a hole.
+func TestBadAnswerEndsAComparison(t *testing.T) {
+	for _, c := range []struct{ requests, used uint64 }{{1, 1}, {30, 30}, {20, readAhead + 1}} {
+		for want, answer := range map[string]func(*wire.Receiver, int) error{
+			"different range": func(r *wire.Receiver, n int) error { return r.Differ(make([]bool, n-1)) },
+			"worn out":        func(r *wire.Receiver, _ int) error { return r.Refuse(&wire.RefusedError{Text: "worn out"}) },
+			syscall.E2BIG.Error(): func(r *wire.Receiver, n int) error {
+				return r.Differ(slices.Repeat([]bool{true}, n)) // The export fails the reads of these blocks.
+			},
+		} {
+			content := blocks{}
+			for i := range c.used {
+				content[i*sumsAtOnce] = 1
+			}
+			r, e := newThinReader(t, c.requests*sumsAtOnce, content)
+			r.export = limitedExport{e, block}
+			ours, theirs := socketPair(t)
+			r.mirror.session.Sender = wire.NewSender(ours)
+			go func() {
+				defer theirs.Close()
+				backup, answered := wire.NewReceiver(theirs), false
+				for f, err := backup.Next(); err == nil; f, err = backup.Next() { // compare reports a missing answer.
+					if n := len(f.Sums.Sums); n == 0 {
+						_ = backup.NextLeftover(r.size)
+					} else if answered {
+						_ = backup.Differ(make([]bool, n))
+					} else {
+						_, answered = answer(backup, n), true
+					}
+				}
+			}()
+			err := r.mirror.compare(r, func(uint64) {})
+			if r.mirror.reads.Close(); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%d of %d requests with data: got %v, want %q", c.used, c.requests, err, want)
+			}
+		}
+	}
+}
+
+func TestEachAnswerOfASlowBackupHostCountsAsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newThinReader(t, 2*readAhead*sumsAtOnce, nil)
+		ours, theirs := check.Pipe()
+		late := time.Now().Add(time.Hour)
+		check.Must(t, errors.Join(ours.SetDeadline(late), theirs.SetDeadline(late)))
+		defer ours.Close()
+		r.export, r.mirror.session.Sender = scatteredExport{every: 1}, wire.NewSender(ours)
+		r.mirror.session.Sender.FollowGrants(1, func([]wire.Grant) {})
+		r.stall = time.AfterFunc(stallTimeout, func() { t.Error("got a stall, want none") })
+		defer r.stall.Stop()
+		backup, asked := wire.NewReceiver(theirs), make(chan int, readAhead)
+		go func() {
+			defer close(asked)
+			for f, err := backup.Next(); err == nil; f, err = backup.Next() {
+				asked <- len(f.Sums.Sums)
+			}
+		}()
+		go func() {
+			for n := range asked {
+				time.Sleep(stallTimeout - time.Second)
+				_ = backup.Differ(make([]bool, n)) // compare reports a missing answer.
+			}
+		}()
+		check.Must(t, r.mirror.compare(r, func(uint64) {}))
 	})
 }

@@ -84,15 +84,11 @@ func (r *reader) used(yield func(offset, length uint64) error) error {
 // usedWithin is used for a short part of the disk, which starts at a block.
 func (r *reader) usedWithin(offset, length uint64, yield func(offset, length uint64) error) error {
 	blocks, err := r.Blocks(offset, length, wire.SumBlock)
-	for first := 0; err == nil && first < len(blocks); first++ {
-		end := first
-		for end < len(blocks) && blocks[end].HasData {
-			end++
+	count := uint64(len(blocks))
+	for i, n := range runs(count, count, func(i uint64) bool { return blocks[i].HasData }) {
+		if from := i * wire.SumBlock; err == nil {
+			err = yield(offset+from, min(n*wire.SumBlock, length-from))
 		}
-		if from := uint64(first) * wire.SumBlock; end > first {
-			err = yield(offset+from, min(uint64(end)*wire.SumBlock, length)-from)
-		}
-		first = end
 	}
 	return err
 }

@@ -1,16 +1,14 @@
 package diskmirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
-	"github.com/hamgr/hamgr/internal/buffers"
 	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/internal/sparse"
+	"github.com/hamgr/hamgr/storage/blockdiff"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -40,7 +38,7 @@ var errNotRepaired = errors.New("the replica still differs after the repair")
 type diskPair interface {
 	// Read reads from the disk that the guest uses.
 	Read(data []byte, offset uint64) error
-	// ReplicaSums returns the checksums of consecutive blocks, as the backup host has committed them.
+	// ReplicaSums returns the checksums of exactly count blocks, as the backup host has committed them.
 	ReplicaSums(ctx context.Context, first, count uint64) ([]wire.Sum, error)
 	// Watch starts recording the guest's writes to consecutive blocks, and ends the previous watch. The returned
 	// function reports whether a block has been written since.
@@ -51,11 +49,6 @@ type diskPair interface {
 	Drain(ctx context.Context) error
 	// Resend reads a part of the guest's disk and replicates it like a write of the guest.
 	Resend(offset, length uint64) error
-}
-
-// sparsePair is a diskPair that knows its holes. Blocks that are holes on both hosts are not compared.
-type sparsePair interface {
-	diskPair
 	// NextData returns a range of blocks that may contain data on the guest's disk. The blocks from first up to that
 	// range are empty.
 	NextData(first uint64) (start, end uint64, err error)
@@ -70,7 +63,7 @@ type verifyObserver struct {
 	Compared func(bytes, used uint64) error
 	// Mismatched is called with the numbers of blocks that differ, before they are repaired.
 	Mismatched func(blocks []uint64) error
-	// Skipped is called with the number of bytes that are holes on both hosts. It may be nil.
+	// Skipped is called with the number of bytes that are holes on both hosts, and are not compared. It may be nil.
 	Skipped func(bytes uint64)
 }
 
@@ -84,61 +77,34 @@ func verifyBlocks(
 	for _, count := range counters {
 		guests = append(guests, count)
 	}
-	c := &comparison{disk: disk, size: size, observer: observer, yielder: inflight.NewYielder(guests...)}
-	c.reads.Brief, c.steps.MaxDepth = true, stepsAhead
+	c := &comparison{disk: disk, size: size, observer: observer, reads: inflight.Pipeline{Brief: true}}
 	defer c.reads.Close()
-	defer c.steps.Close()
-	ctx, c.cancel = context.WithCancel(ctx)
-	defer c.cancel()
 
-	err = c.scanAll(ctx)
+	inReplica := func(first uint64) (start, end uint64, err error) { return disk.NextReplicaData(ctx, first) }
+	walk := blockdiff.Walk{
+		Size: size, StepBlocks: blocksPerStep, Ahead: stepsAhead, Search: []sparse.Source{disk.NextData, inReplica},
+		Local: c.startReads, Remote: disk.ReplicaSums, Yielder: inflight.NewYielder(guests...),
+	}
+	if err = walk.Run(ctx, func(s blockdiff.Step) error { return c.finishStep(ctx, s) }); err == nil {
+		c.skipTo(size)
+	}
 	return c.repaired, err
-}
-
-func (c *comparison) scanAll(ctx context.Context) error {
-	total := (c.size + wire.SumBlock - 1) / wire.SumBlock
-	nextData := dataIn(ctx, c.disk)
-	for first := uint64(0); first < total; first += blocksPerStep {
-		next, err := nextData(first)
-		if err != nil {
-			return fmt.Errorf("find the used blocks: %w", err)
-		}
-		if c.observer.Skipped != nil && next > first {
-			c.observer.Skipped(c.length(first, min(next, total)-first))
-		}
-		if first = next; first >= total {
-			break
-		}
-		if err := c.yielder.Yield(ctx, c.steps.Wait); err != nil {
-			return err
-		}
-		if err := c.scan(ctx, first, min(blocksPerStep, total-first)); err != nil {
-			return err
-		}
-	}
-	return c.steps.Wait()
-}
-
-// dataIn returns a function that finds the next block that may contain data on either host.
-func dataIn(ctx context.Context, disk diskPair) func(first uint64) (uint64, error) {
-	d, ok := disk.(sparsePair)
-	if !ok {
-		return func(first uint64) (uint64, error) { return first, nil }
-	}
-	replica := func(first uint64) (start, end uint64, err error) { return d.NextReplicaData(ctx, first) }
-	return sparse.Any(d.NextData, replica)
 }
 
 type comparison struct {
 	disk     diskPair
 	size     uint64
 	observer verifyObserver
+	done     uint64 // bytes that were compared or skipped
 	repaired int
+	reads    inflight.Pipeline // of the guest's disk
+}
 
-	reads   inflight.Pipeline // of the guest's disk
-	steps   inflight.Pipeline // each asks the backup host, and then compares
-	yielder *inflight.Yielder
-	cancel  func() // ends the requests to the backup host
+// skipTo reports the holes between the last step and an offset.
+func (c *comparison) skipTo(offset uint64) {
+	if c.observer.Skipped != nil && offset > c.done {
+		c.observer.Skipped(offset - c.done)
+	}
 }
 
 // length returns the number of bytes in consecutive blocks.
@@ -148,94 +114,31 @@ func (c *comparison) length(first, count uint64) uint64 {
 
 // startReads starts to read consecutive blocks of the guest's disk, and returns a function that waits for their
 // checksums.
-func (c *comparison) startReads(first, count uint64) (wait func() ([]wire.Sum, error)) {
-	sums, errs := make([]wire.Sum, count), make([]error, count)
-	var running sync.WaitGroup
-	for done := uint64(0); done < count; done += blocksPerRead {
-		running.Add(1)
-		_ = c.reads.Go(func() error { // The pipeline sees no errors, because they belong to their step.
-			defer running.Done()
-			errs[done] = c.read(first+done, sums[done:min(done+blocksPerRead, count)])
-			return nil
-		}, nil)
-	}
-	return func() ([]wire.Sum, error) {
-		running.Wait()
-		return sums, cmp.Or(errs...)
-	}
-}
-
-// read fills sums with the checksums of the guest's blocks from first on.
-func (c *comparison) read(first uint64, sums []wire.Sum) error {
-	data := buffers.Get(int(c.length(first, uint64(len(sums)))))
-	defer buffers.Put(data)
-	if err := c.disk.Read(data, first*wire.SumBlock); err != nil {
-		return fmt.Errorf("read the guest's disk: %w", err)
-	}
-	for i := range sums {
-		sums[i] = wire.SumOf(data[i*wire.SumBlock:][:c.length(first+uint64(i), 1)])
-	}
-	return nil
-}
-
-func (c *comparison) replicaSums(ctx context.Context, first, count uint64) ([]wire.Sum, error) {
-	sums, err := c.disk.ReplicaSums(ctx, first, count)
-	if err != nil {
-		return nil, fmt.Errorf("read the replica: %w", err)
-	}
-	if uint64(len(sums)) != count {
-		return nil, fmt.Errorf("read the replica: received %d checksums instead of %d", len(sums), count)
-	}
-	return sums, nil
-}
-
-// scan starts a step, in which both hosts read the same blocks at the same time.
-func (c *comparison) scan(ctx context.Context, first, count uint64) error {
-	var primarySums func() ([]wire.Sum, error)
-	var replica []wire.Sum
-	var replicaErr error
-	ask := func() error {
-		replica, replicaErr = c.replicaSums(ctx, first, count)
-		return nil
-	}
-	finish := func() error {
-		primary, err := primarySums()
-		if err = cmp.Or(err, replicaErr); err == nil {
-			err = c.finishStep(ctx, first, primary, replica)
-		}
-		if err != nil {
-			c.cancel() // The pipeline waits for the later steps before it returns the error.
-		}
-		return err
-	}
-
-	if err := c.steps.Go(ask, finish); err != nil {
-		return err
-	}
-	primarySums = c.startReads(first, count) // Only a later call of the pipeline runs finish.
-	return nil
+func (c *comparison) startReads(first, count uint64) (wait func() ([]wire.Sum, error), err error) {
+	h := hasher{c.size, c.disk.Read, func(read func() error) error {
+		return c.reads.Go(func() error { _ = read(); return nil }, nil) // An error belongs to its step, so wait returns it.
+	}}
+	return h.sums(first, count, runs(count, blocksPerRead, func(uint64) bool { return true }))
 }
 
 // finishStep compares the checksums of a step, which were read without waiting for replication.
-func (c *comparison) finishStep(ctx context.Context, first uint64, primary, replica []wire.Sum) error {
-	var suspects []uint64
+func (c *comparison) finishStep(ctx context.Context, s blockdiff.Step) error {
+	c.skipTo(s.First * wire.SumBlock)
 	var used uint64
-	for i, sum := range primary {
-		block := first + uint64(i)
-		if sum != replica[i] {
-			suspects = append(suspects, block)
-		}
+	for i, sum := range s.Local {
 		if sum != (wire.Sum{}) {
-			used += c.length(block, 1)
+			used += c.length(s.First+uint64(i), 1)
 		}
 	}
 
-	repaired, err := c.resolve(ctx, suspects)
+	repaired, err := c.resolve(ctx, s.Differing())
 	c.repaired += repaired
 	if err != nil {
 		return err
 	}
-	return c.observer.Compared(c.length(first, uint64(len(primary))), used)
+	bytes := c.length(s.First, uint64(len(s.Local)))
+	c.done = s.First*wire.SumBlock + bytes
+	return c.observer.Compared(bytes, used)
 }
 
 // resolve finds out which suspects are mismatches, and repairs those. Blocks that are too busy to compare are sent
@@ -290,14 +193,15 @@ func (c *comparison) compareSettled(ctx context.Context, blocks []uint64) (misma
 	first := blocks[0]
 	count := blocks[len(blocks)-1] - first + 1
 	written := c.disk.Watch(first, count)
-	primary, err := c.startReads(first, count)()
+	wait, _ := c.startReads(first, count) // Only wait fails.
+	primary, err := wait()
 	if err != nil {
 		return nil, nil, err
 	}
 	if err := c.disk.Commit(ctx); err != nil {
 		return nil, nil, fmt.Errorf("wait for the replica: %w", err)
 	}
-	replica, err := c.replicaSums(ctx, first, count)
+	replica, err := c.disk.ReplicaSums(ctx, first, count)
 	if err != nil {
 		return nil, nil, err
 	}

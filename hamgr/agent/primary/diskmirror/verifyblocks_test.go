@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -87,6 +88,15 @@ func (m *pairModel) ReplicaSums(_ context.Context, first, count uint64) (sums []
 		sums = append(sums, wire.SumOf(block))
 	}
 	return sums, m.fail["ReplicaSums"]
+}
+
+// unmapped is a disk that may have data everywhere.
+type unmapped struct{}
+
+func (unmapped) NextData(first uint64) (start, end uint64, err error) { return first, sparse.None, nil }
+
+func (unmapped) NextReplicaData(_ context.Context, first uint64) (start, end uint64, err error) {
+	return first, sparse.None, nil
 }
 
 func (m *pairModel) Watch(_, _ uint64) func(uint64) bool {

@@ -2,7 +2,7 @@ package diskmirror
 
 import (
 	"context"
-	"slices"
+	"fmt"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
@@ -12,6 +12,7 @@ import (
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp/mirror"
+	"github.com/hamgr/hamgr/storage/blockdiff"
 	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
 )
@@ -19,7 +20,7 @@ import (
 // verifyStepTimeout bounds each operation of a verification.
 const verifyStepTimeout = time.Minute
 
-// verifiedDisk connects verifyBlocks to one disk of a session (sparsePair).
+// verifiedDisk connects verifyBlocks to one disk of a session (diskPair).
 type verifiedDisk struct {
 	node    *node.Node
 	policy  core.Protection
@@ -31,8 +32,6 @@ type verifiedDisk struct {
 	stalled func() // ends the verification when a read hangs
 }
 
-var _ sparsePair = verifiedDisk{}
-
 func (d verifiedDisk) Read(data []byte, offset uint64) error {
 	defer time.AfterFunc(verifyStepTimeout, d.stalled).Stop()
 	return d.check(d.index, d.read.Read(data, offset))
@@ -42,9 +41,13 @@ func (d verifiedDisk) Read(data []byte, offset uint64) error {
 func (d verifiedDisk) ask(ctx context.Context, q apiv1.ChecksumRequest) ([]byte, error) {
 	backup := d.node.Host(d.node.Cluster.State().Nodes[d.policy.Backup])
 	q.Generation, q.Disk = d.policy.Generation, d.index
-	return afterMerge(ctx, d.volumes, func(ctx context.Context) ([]byte, error) {
+	data, err := afterMerge(ctx, d.volumes, func(ctx context.Context) ([]byte, error) {
 		return backup.ReplicaChecksums(ctx, d.policy.Domain, q)
 	})
+	if err != nil {
+		return nil, fmt.Errorf("read the replica: %w", err)
+	}
+	return data, nil
 }
 
 // afterMerge repeats a request while the backup host is merging a resync, for as long as these volumes may need.
@@ -71,11 +74,8 @@ func (d verifiedDisk) NextData(first uint64) (start, end uint64, err error) {
 
 func (d verifiedDisk) NextReplicaData(ctx context.Context, first uint64) (start, end uint64, err error) {
 	data, err := d.ask(ctx, apiv1.ChecksumRequest{First: first, NextData: true})
-	if err != nil {
-		return 0, 0, err
-	}
 	start, end = sparse.Decode(data, first)
-	return start, end, nil
+	return start, end, err
 }
 
 func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sums []wire.Sum, err error) {
@@ -83,12 +83,7 @@ func (d verifiedDisk) ReplicaSums(ctx context.Context, first, count uint64) (sum
 	if err != nil {
 		return nil, err
 	}
-	for part := range slices.Chunk(data, len(wire.Sum{})) {
-		if len(part) == len(wire.Sum{}) {
-			sums = append(sums, wire.Sum(part))
-		}
-	}
-	return sums, nil
+	return blockdiff.ParseSums(data, count)
 }
 
 func (d verifiedDisk) Watch(first, count uint64) func(uint64) bool {

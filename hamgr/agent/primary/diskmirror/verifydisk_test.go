@@ -2,12 +2,20 @@ package diskmirror
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/sparse"
+	"github.com/hamgr/hamgr/storage/wire"
 )
 
 func TestVerificationWaitsLongerForALargerMerge(t *testing.T) {
@@ -26,5 +34,31 @@ func TestVerificationWaitsLongerForALargerMerge(t *testing.T) {
 				t.Errorf("%d GiB and a merge of ten minutes: got %v, want success = %t", allocated>>30, err, waits)
 			}
 		})
+	}
+}
+
+func TestBackupHostsAnswersAreChecked(t *testing.T) {
+	sum := wire.SumOf([]byte{1})
+	for name, c := range map[string]struct {
+		answer []byte
+		err    error
+		sums   []wire.Sum
+		next   uint64
+	}{
+		"a checksum": {sum[:], nil, []wire.Sum{sum}, 5},
+		"a position": {sparse.Encode(9), nil, nil, 9},
+		"an error":   {sum[:], syscall.EIO, nil, 5},
+	} {
+		d := verifiedDisk{node: &node.Node{Cluster: emptyCluster{}, Host: func(core.Node) hosts.Host {
+			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
+				return c.answer, c.err
+			}}
+		}}}
+		if sums, err := d.ReplicaSums(t.Context(), 5, 1); !slices.Equal(sums, c.sums) || (err == nil) != (c.sums != nil) {
+			t.Errorf("%s: got the checksums %x (%v), want %x or else an error", name, sums, err, c.sums)
+		}
+		if next, _, err := d.NextReplicaData(t.Context(), 5); next != c.next || !errors.Is(err, c.err) {
+			t.Errorf("%s: got data at %d (%v), want %d (%v)", name, next, err, c.next, c.err)
+		}
 	}
 }

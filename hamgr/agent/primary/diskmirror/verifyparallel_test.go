@@ -19,6 +19,7 @@ import (
 
 // delayedPair makes a model safe for concurrent use, and delays its reads at random before and after they take effect.
 type delayedPair struct {
+	unmapped
 	mu        sync.Mutex
 	pairModel *pairModel
 	random    *rand.Rand // nil: no delays
@@ -155,6 +156,10 @@ type pairDevices struct {
 	read              atomic.Uint64 // bytes
 	asking            atomic.Int32
 	stalls            bool // the backup host answers only the first request
+}
+
+func (*pairDevices) NextData(first uint64) (start, end uint64, err error) {
+	return unmapped{}.NextData(first)
 }
 
 func (d *pairDevices) serve(took time.Duration) {
