@@ -118,7 +118,8 @@ func (d *Disks) markFailed(cause error) (recorded bool) {
 			_ = f.Sync() // the cause is only for display
 		}
 	}
-	// A mark without a session name is invalid. Releases below level 5 understand only this, and the flush record.
+	// A mark without a session name is invalid. If that cannot be stored either, the missing flush record still keeps
+	// the copy from being booted after a reboot.
 	markErr := d.syncMark(note{Moment: wire.Moment{Epoch: d.noted.Epoch}})
 	_ = flushRecordIn(d.dir).Remove() // it is ignored beside an invalid mark
 	return fileErr == nil || markErr == nil

@@ -20,10 +20,8 @@ import (
 const manifestName = "made-by-hamgr"
 
 var (
-	// newerMetadata are the metadata files that releases below level 5 recognize only if they are listed.
-	newerMetadata = []string{promotedMark, failedName}
 	// metadataNames always belong to hamgr.
-	metadataNames = append([]string{replicaMark, flushedName, helloName}, newerMetadata...)
+	metadataNames = []string{replicaMark, promotedMark, failedName, flushedName, helloName}
 	// legacyImageName matches the images of versions that kept no list.
 	legacyImageName = regexp.MustCompile(`^((fd|hd|sd|vd|xvd|ubd)[a-z]+\.(raw|qcow2)|(nvram|tpm)\.raw)$`)
 )
@@ -57,9 +55,9 @@ func readManifest(dir string) (names []string, found bool, err error) {
 	return strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' }), true, nil
 }
 
-// upgradeManifest completes the list of a directory that a release below level 5 created.
+// upgradeManifest completes the list of a directory that a release below level 5 created; see metadata.keepsMark.
 func upgradeManifest(dir string) error {
-	return editManifest(dir, func(entries []string) []string { return withNames(entries, newerMetadata) })
+	return editManifest(dir, func(entries []string) []string { return withNames(entries, []string{promotedMark}) })
 }
 
 // editManifest writes the manifest only if edit has changed it. A directory without one starts with its legacy images.

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
@@ -85,7 +83,7 @@ func (d *Disks) recordTimes() error {
 	if !d.whole || d.kept || !intact || !d.usesPool() {
 		return nil
 	}
-	return d.rewriteMark(d.noted)
+	return d.writeMark(d.noted)
 }
 
 func (d *Disks) usesPool() bool {
@@ -125,27 +123,12 @@ func (d *Disks) writeMark(n note) error {
 	return nil
 }
 
-// syncMark is rewriteMark with a flush.
+// syncMark is writeMark with a flush.
 func (d *Disks) syncMark(n note) error {
-	if err := d.rewriteMark(n); err != nil || d.mark == nil {
-		return err
-	}
-	return d.mark.Sync()
-}
-
-// rewriteMark changes the mark. It preserves the modification time, from which releases below level 12 date the copy.
-func (d *Disks) rewriteMark(n note) error {
 	if err := d.writeMark(n); err != nil || d.mark == nil {
 		return err
 	}
-	if !d.until.IsZero() {
-		at := unix.NsecToTimeval(d.until.UnixNano())
-		setTimes := func(fd int) error { return unix.Futimes(fd, []unix.Timeval{at, at}) }
-		if err := control(d.mark, "set the time of", setTimes); err != nil {
-			return err
-		}
-	}
-	return nil
+	return d.mark.Sync()
 }
 
 // beforeChange durably withdraws those claims of the mark that a write to the images would make false.

@@ -91,7 +91,7 @@ func TestOpenRemovesWhatAKilledProcessHasLeft(t *testing.T) {
 	l.wantBootable()
 }
 
-// Older releases would take the new metadata files for a user's, and leave them behind.
+// Without the entry, a replica whose mark was deleted would pass for a copy that an older release has promoted.
 func TestManifestOfAnOlderReleaseIsCompleted(t *testing.T) {
 	demote := func(l *life) error {
 		return cmp.Or(Promote(l.dir), Demote(l.dir, wire.Hello{Session: "a", Disks: l.layout}, time.Now()))
@@ -103,8 +103,8 @@ func TestManifestOfAnOlderReleaseIsCompleted(t *testing.T) {
 			t.Errorf("got %v, want EIO", err)
 		}
 		check.Must(t, use(l))
-		if names, _, err := readManifest(l.dir); !slices.Contains(names, failedName) {
-			t.Errorf("got the list %q (%v), want %s in it", names, err, failedName)
+		if names, _, err := readManifest(l.dir); !slices.Contains(names, promotedMark) {
+			t.Errorf("got the list %q (%v), want %s in it", names, err, promotedMark)
 		}
 	}
 }

@@ -3,26 +3,33 @@
 package main
 
 import (
+	"fmt"
+
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
 // This file calls the storage package of the releases since level 14.
 
-func isReplica(dir string) bool { return storage.Inspect(dir).Role == storage.RoleReplica }
-
-func isWhole(dir string) bool { return storage.Inspect(dir).Commit.Epoch > 0 }
-
 func create(dir, session string) (*storage.Disks, error) {
 	return storage.CreateDisksIn(dir, session, disks, nil)
 }
 
-// resume returns nil if the copy cannot be resumed.
-func resume(old, dir, session string, known []wire.Moment) *storage.Disks {
-	options := storage.OpenOptions{Session: session, Disks: disks, Resume: &storage.Resume{Known: known, Dir: dir}}
-	d, err := storage.Open(old, options)
-	if err != nil {
-		return nil
+// classify prints what the release's agent would conclude. It deletes an unfinished replica immediately.
+func classify(dir string) {
+	switch info := storage.Inspect(dir); {
+	case info.Role != storage.RoleReplica:
+		fmt.Print("primary")
+	case info.Commit.Epoch == 0:
+		fmt.Print("unfinished")
+	default:
+		resume := &storage.Resume{Known: []wire.Moment{{Session: "a", Epoch: 1}}, Dir: dir + "0"}
+		d, err := storage.Open(dir, storage.OpenOptions{Session: "b", Disks: disks, Resume: resume})
+		if err != nil {
+			fmt.Print("kept")
+			return
+		}
+		must(d.Close())
+		fmt.Print("resumed")
 	}
-	return d
 }

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"fmt"
 	"io"
 	"log"
 	"os"
@@ -50,22 +49,4 @@ func main() {
 		d.Spoil()
 	}
 	must(d.Close())
-}
-
-// classify prints what the release's agent would conclude. It deletes an unfinished replica immediately.
-func classify(dir string) {
-	switch {
-	case !isReplica(dir):
-		fmt.Print("primary")
-	case !isWhole(dir):
-		fmt.Print("unfinished")
-	default:
-		d := resume(dir, dir+"0", "b", []wire.Moment{{Session: "a", Epoch: 1}})
-		if d == nil {
-			fmt.Print("kept")
-			return
-		}
-		must(d.Close())
-		fmt.Print("resumed")
-	}
 }
