@@ -63,7 +63,7 @@ func TestReadImagesOpensADeviceWithItsDriver(t *testing.T) {
 	emulator := filepath.Join(t.TempDir(), "qemu")
 	check.Must(t, os.WriteFile(emulator, []byte("#!/bin/sh\necho \"$@\" >&2\nexit 1\n"), 0o700))
 	for driver, device := range map[string]bool{"file": false, "host_device": true} {
-		_, _, err := ReadImagesAs(t.Context(), nil, time.Minute, emulator, []Image{{Path: "/a", Format: "raw", Device: device}})
+		_, _, err := ReadImages(t.Context(), nil, time.Minute, emulator, []Image{{Path: "/a", Format: "raw", Device: device}})
 		if want := `{"driver":"` + driver + `","filename":"/a"}`; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want the arguments with %s", err, want)
 		}

@@ -26,10 +26,10 @@ func (i Image) file() map[string]any {
 	return map[string]any{"driver": "file", "filename": i.Path}
 }
 
-// ReadImagesAs starts a QEMU that serves images to read, and has no guest. It runs as user, unless that is nil. There
+// ReadImages starts a QEMU that serves images to read, and has no guest. It runs as user, unless that is nil. There
 // is a connection for each image, whose export has its Name. The QEMU ends with ctx, with hamgr, or after stop. It has
 // to have the images open within limit.
-func ReadImagesAs(
+func ReadImages(
 	ctx context.Context, user *syscall.Credential, limit time.Duration, emulator string, images []Image,
 ) (conns []net.Conn, stop func(), err error) {
 	args := bareArguments(emulator)
@@ -70,7 +70,7 @@ func bareArguments(emulator string) []string {
 	return []string{emulator, "-machine", "none", "-nodefaults", "-no-user-config", "-display", "none"}
 }
 
-// StartBare is ReadImagesAs for a caller that opens the images itself, through the monitor.
+// StartBare is ReadImages for a caller that opens the images itself, through the monitor.
 func StartBare(
 	ctx context.Context, user *syscall.Credential, limit time.Duration, emulator string,
 ) (monitor *qmp.Client, stop func(), err error) {

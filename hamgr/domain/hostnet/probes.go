@@ -14,7 +14,7 @@ import (
 )
 
 // Bridges with the same name on two hosts need not be in the same network. To find out, the guest's host broadcasts
-// probes from its bridges (Call), and the other host listens for them on its own (CheckBridges).
+// probes from its bridges (Probe), and the other host listens for them on its own (CheckBridges).
 
 const (
 	probeDuration = 10 * time.Second       // how long probes are sent
@@ -22,9 +22,9 @@ const (
 	listenTimeout = 2 * time.Second        // how long the other host waits for a probe
 )
 
-// Bridges is like Call, but also tests which packets each bridge drops.
+// Bridges is like Probe, but also tests which packets each bridge drops. Its probes outlast ctx.
 func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
-	bridges, err = Call(nics)
+	bridges, err = Probe(context.WithoutCancel(ctx), nics)
 	if err != nil {
 		return nil, err
 	}
@@ -36,11 +36,8 @@ func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error
 	return bridges, nil
 }
 
-// Call describes the bridges of a guest on this host, and starts broadcasting probes from them. The probes
-// continue in the background for probeDuration.
-func Call(nics []NIC) ([]apiv1.Bridge, error) { return Probe(context.Background(), nics) }
-
-// Probe is like Call, but the probes stop early when ctx ends.
+// Probe describes the bridges of a guest on this host, and starts broadcasting probes from them. The probes
+// continue in the background for probeDuration, or until ctx ends.
 func Probe(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
 	links, err := listLinks()
 	if err != nil {

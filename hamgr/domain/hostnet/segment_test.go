@@ -52,7 +52,7 @@ func testBridgeKind(host bridge.Host, openVSwitch bool, kind bridgeKind) {
 				must(err)
 			}
 		}, func(frame []byte) bool { return bytes.Equal(frame, rarpFrame(guest)) })
-		bridges, err := Call(nics)
+		bridges, err := Probe(host.Context(), nics)
 		must(err)
 		awaitFrame(host, "switch", "a probe", func() {}, func(frame []byte) bool {
 			return net.HardwareAddr(frame[sourceOffset:etherTypeOffset]).String() == bridges[0].MAC

@@ -20,7 +20,7 @@ import (
 // A disk on shared storage is not replicated in full, because the backup host can read the image too. While the guest
 // is protected, it writes to a qcow2 overlay on its host's local disk, and the shared image is read-only. Only the
 // overlay is replicated, and a host that was merely isolated cannot corrupt the shared image. When protection ends,
-// MergeOverlaysWithProgress writes the changes back.
+// MergeOverlays writes the changes back.
 
 func overlayName(target string) string { return target + ".qcow2" }
 

@@ -20,7 +20,7 @@ func TestMergeAdvancesOnlyWhenItCopiesMore(t *testing.T) {
 
 func TestUnknownGuestHasNothingToMerge(t *testing.T) {
 	h := moveHost(t)
-	if merged, err := MergeOverlaysWithProgress(t.Context(), h, "none", "u", func() {}); merged != nil || err != nil {
+	if merged, err := MergeOverlays(t.Context(), h, "none", "u", func() {}); merged != nil || err != nil {
 		t.Errorf("got %q and %v, want nothing", merged, err)
 	}
 	wantError(t, runOrGiveUp(t.Context(), h, "none", mergeJob("vda")), "none")

@@ -10,11 +10,11 @@ import (
 	"github.com/hamgr/hamgr/storage"
 )
 
-// MergeOverlaysWithProgress commits the overlays of a running guest into their shared images, and switches the guest
+// MergeOverlays commits the overlays of a running guest into their shared images, and switches the guest
 // back to those images. That can take long; the guest keeps running, and advanced is called whenever more data has been
 // merged. It returns the overlays that are no longer needed, even together with an error. It can be called again after
 // an error or an interruption, and merges nothing if the guest is not running.
-func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid string, advanced func(),
+func MergeOverlays(ctx context.Context, h *virt.Host, name, uuid string, advanced func(),
 ) (merged []string, err error) {
 	i, err := h.Inspect(ctx, name)
 	if errors.Is(err, virt.ErrNoDomain) {
@@ -34,7 +34,7 @@ func MergeOverlaysWithProgress(ctx context.Context, h *virt.Host, name, uuid str
 	return mergeShared(ctx, h, name, uuid, disks, advanced)
 }
 
-// mergeShared is MergeOverlaysWithProgress for a guest whose disks have been listed.
+// mergeShared is MergeOverlays for a guest whose disks have been listed.
 func mergeShared(ctx context.Context, h *virt.Host, name, uuid string, disks []Disk, advanced func(),
 ) (merged []string, err error) {
 	for _, d := range disks {
@@ -72,7 +72,7 @@ func checkNoSnapshots(ctx context.Context, target, overlay string) error {
 	return err
 }
 
-// MergeIntoOwn is MergeOverlaysWithProgress for the overlays on top of a guest's own images, which it also deletes.
+// MergeIntoOwn is MergeOverlays for the overlays on top of a guest's own images, which it also deletes.
 // It merges those of a guest that is off too, because virsh could not start the guest from them.
 func MergeIntoOwn(ctx context.Context, h *virt.Host, name, uuid string, advanced func()) error {
 	progress := onAdvance(advanced)

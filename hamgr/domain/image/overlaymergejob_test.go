@@ -411,7 +411,7 @@ func TestOverlayOnAShareIsMergedOrGivenUp(t *testing.T) {
 			must(t, err)
 
 			advanced := false
-			merged, err := MergeOverlaysWithProgress(t.Context(), g.host, "mover", uuid, func() { advanced = true })
+			merged, err := MergeOverlays(t.Context(), g.host, "mover", uuid, func() { advanced = true })
 			wantError(t, err, c.err)
 			q.wantSteps(t, c.steps)
 			_, record, _ := storage.BaseOf(g.disk.Image.Path)

@@ -42,7 +42,7 @@ func Open(ctx context.Context, h *virt.Host, readTimeout time.Duration, images .
 		info, err := statImage(lookupCtx, images[i].Path)
 		images[i].Device = err == nil && info.Mode()&fs.ModeDevice != 0
 	}
-	conns, stop, err := mirror.ReadImagesAs(ctx, user.Credential(), openTimeout, emulator, images)
+	conns, stop, err := mirror.ReadImages(ctx, user.Credential(), openTimeout, emulator, images)
 	if err != nil {
 		return nil, err
 	}

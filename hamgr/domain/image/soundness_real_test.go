@@ -292,7 +292,7 @@ func TestRealSharedImageIsRepairedWhileItsGuestIsOff(t *testing.T) {
 	wantError(t, err, errNotClosed.Error())
 
 	g.kill()
-	_, err = MergeOverlaysWithProgress(t.Context(), g.h, "mover", g.uuid, func() {})
+	_, err = MergeOverlays(t.Context(), g.h, "mover", g.uuid, func() {})
 	must(t, errors.Join(err, CheckBasesOf(t.Context(), g.h, "mover")))
 	g.boot()
 	must(t, checkSharedBase(t.Context(), g.h, "mover", disk))

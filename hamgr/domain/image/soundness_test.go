@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"uuid"
 
-	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -89,7 +89,7 @@ func (g *examinedGuest) startStandIn() {
 	allowStandIns(g.T)
 	i, err := g.h.Inspect(g.Context(), "mover")
 	must(g.T, err)
-	s := &standIn{host: g.h, guest: i, name: virt.StandInName(g.uuid), uuid: uuid.NewString(), target: "vda"}
+	s := &standIn{host: g.h, guest: i, name: virt.StandInName(g.uuid), uuid: uuid.New().String(), target: "vda"}
 	must(g.T, s.create(g.Context()))
 	g.Cleanup(func() {
 		must(g.T, s.destroy(context.Background()))
@@ -526,7 +526,7 @@ func TestBasesAreRepairedOnlyWhileTheirGuestIsOff(t *testing.T) {
 	for name, do := range map[string]func(g *dirtyShare, uuid string) error{
 		"before a start": func(g *dirtyShare, uuid string) error { return SettleBeforeStart(g.Context(), g.h, "mover", uuid) },
 		"before a merge": func(g *dirtyShare, uuid string) error {
-			_, err := MergeOverlaysWithProgress(g.Context(), g.h, "mover", uuid, nil)
+			_, err := MergeOverlays(g.Context(), g.h, "mover", uuid, nil)
 			return err
 		},
 	} {
@@ -550,7 +550,7 @@ func TestSharedImageIsNotRepairedDuringOtherWorkOnTheDisks(t *testing.T) {
 	unlock, err := lockMerges(t.Context(), g.uuid)
 	must(t, err)
 	defer unlock()
-	if _, err := MergeOverlaysWithProgress(t.Context(), g.h, "mover", g.uuid, nil); err != nil || g.repairs != 0 {
+	if _, err := MergeOverlays(t.Context(), g.h, "mover", g.uuid, nil); err != nil || g.repairs != 0 {
 		t.Errorf("got %d repairs and %v, want none", g.repairs, err)
 	}
 }
@@ -560,5 +560,5 @@ func TestRunningGuestCountsAsAUserOfItsImage(t *testing.T) {
 	must(t, checkNoQEMU(t.Context(), g.h, g.uuid))
 	must(t, g.domain.Create())
 	wantError(t, checkNoQEMU(t.Context(), g.h, g.uuid), ErrImageInUse.Error())
-	must(t, checkNoQEMU(t.Context(), g.h, uuid.NewString()))
+	must(t, checkNoQEMU(t.Context(), g.h, uuid.New().String()))
 }

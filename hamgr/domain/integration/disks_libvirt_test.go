@@ -301,7 +301,7 @@ func TestLibvirtOverlay(t *testing.T) {
 	has(0)
 
 	for _, want := range [][]string{{overlays["vda"], overlays["sda"]}, nil} {
-		merged, err := image.MergeOverlaysWithProgress(b.ctx, b.h, before.Name, before.UUID, func() {})
+		merged, err := image.MergeOverlays(b.ctx, b.h, before.Name, before.UUID, func() {})
 		if err != nil || !slices.Equal(merged, want) {
 			t.Fatalf("got the merged overlays %v (%v), want %v", merged, err, want)
 		}
@@ -316,7 +316,7 @@ func TestLibvirtOverlay(t *testing.T) {
 	}
 	b.must(b.h.Destroy(b.ctx, before.Name))
 	b.hasDisks(before.Name, images)
-	if merged, err := image.MergeOverlaysWithProgress(b.ctx, b.h, before.Name, before.UUID, func() {}); len(merged) > 0 || err != nil {
+	if merged, err := image.MergeOverlays(b.ctx, b.h, before.Name, before.UUID, func() {}); len(merged) > 0 || err != nil {
 		t.Errorf("got the merged overlays %v (%v) for a stopped guest, want none", merged, err)
 	}
 }

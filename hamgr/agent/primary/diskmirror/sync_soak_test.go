@@ -302,7 +302,7 @@ func (g *busyGuest) merge() string {
 }
 
 func (g *busyGuest) mergeOverlay() string {
-	merged, err := image.MergeOverlaysWithProgress(g.t.Context(), g.host, g.info.Name, g.info.UUID, func() {})
+	merged, err := image.MergeOverlays(g.t.Context(), g.host, g.info.Name, g.info.UUID, func() {})
 	check.Must(g.t, err)
 	g.stopWriting()
 	if len(merged) != 1 {

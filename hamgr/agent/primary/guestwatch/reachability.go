@@ -134,7 +134,7 @@ func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation
 func (r *Reachability) testBroadcasts(ctx context.Context, nics []virt.NIC) (confirmed bool, problem string) {
 	ctx, cancel := context.WithTimeout(ctx, broadcastTestTimeout)
 	defer cancel()
-	bridges, err := hostnet.Call(nics)
+	bridges, err := hostnet.Probe(context.WithoutCancel(ctx), nics)
 	if err != nil || len(bridges) == 0 {
 		return false, ""
 	}
