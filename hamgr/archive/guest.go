@@ -4,8 +4,7 @@ import (
 	"bytes"
 	"encoding/xml"
 	"fmt"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -22,7 +21,8 @@ func (b Backup) Guest(withFirmware bool) (definition string, f wire.Firmware, er
 		return "", f, damage(fmt.Errorf("%s: %w", b.path(originalFile), err))
 	}
 	d, err := guestxml.Parse(string(text))
-	if err == nil && (d.Name != b.Domain || d.UUID != b.UUID || uuid.Validate(d.UUID) != nil) {
+	_, malformed := uuid.Parse(b.UUID)
+	if err == nil && (d.Name != b.Domain || d.UUID != b.UUID || malformed != nil) {
 		err = fmt.Errorf("it defines the guest %.80q with UUID %.40q, "+
 			"but the manifest names %.80q with UUID %.40q", d.Name, d.UUID, b.Domain, b.UUID)
 	}

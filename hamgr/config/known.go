@@ -8,8 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/hamgr/hamgr/internal/durable"
 )
@@ -111,7 +110,7 @@ func makeNodeID(dir, path string) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	_, err = f.WriteString(uuid.NewString() + "\n")
+	_, err = f.WriteString(uuid.New().String() + "\n")
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
@@ -98,7 +98,7 @@ func newRestoreBed(t *testing.T) *restoreBed {
 	check.Must(t, err)
 	t.Cleanup(func() { host.Close() })
 	b := &restoreBed{T: t, host: host, dir: t.TempDir()}
-	id := uuid.NewString()
+	id := uuid.New().String()
 	b.from = FromBackup{Name: "vault-" + id[:8], UUID: id, Targets: []string{"vda"},
 		KeepDir:  filepath.Join(b.dir, "keep"),
 		Firmware: wire.Firmware{Variables: []byte("Monday's variables"), TPM: []byte("Monday's key")}}

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirt"
 
@@ -54,7 +54,7 @@ func TestSettingsAreRecordedOnlyForImagesInUse(t *testing.T) {
 func TestSettingsNeedLibvirtOnlyForAGuestWithImages(t *testing.T) {
 	g := leftFile(t)
 	closed := withoutLibvirt(t, g.h)
-	must(t, RecordSettings(t.Context(), closed, "other", uuid.NewString()))
+	must(t, RecordSettings(t.Context(), closed, "other", uuid.New().String()))
 	wantError(t, RecordSettings(t.Context(), closed, "mover", g.uuid), virt.ErrClosed.Error())
 }
 
@@ -298,7 +298,7 @@ func (g secondNamed) runOn(name string) {
 }
 
 func (g secondNamed) takeSnapshot() {
-	s, err := g.domain.CreateSnapshotXML("<domainsnapshot><name>"+uuid.NewString()+"</name></domainsnapshot>", 0)
+	s, err := g.domain.CreateSnapshotXML("<domainsnapshot><name>"+uuid.New().String()+"</name></domainsnapshot>", 0)
 	must(g.T, err)
 	g.Cleanup(func() { must(g.T, errors.Join(s.Delete(0), s.Free())) })
 }
@@ -414,7 +414,7 @@ func TestGuestIsUnknownOnlyIfLibvirtSaysSo(t *testing.T) {
 	h := moveHost(t)
 	c, err := virt.Query(t.Context(), h, "keep the connection", func(c *libvirt.Connect) (*libvirt.Connect, error) { return c, c.Ref() })
 	must(t, err)
-	for id, want := range map[string]string{g.uuid: "mover", uuid.NewString(): ""} {
+	for id, want := range map[string]string{g.uuid: "mover", uuid.New().String(): ""} {
 		if got, err := lookUpGuest(t.Context(), h, id); got.name != want || err != nil {
 			t.Errorf("got %+v and %v, want the name %q", got, err, want)
 		}

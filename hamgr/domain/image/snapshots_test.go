@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/nameuuid"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/qmptest"
 	"github.com/hamgr/hamgr/storage/qcow2"
@@ -270,7 +270,7 @@ func TestStoppedGuestIsSwitchedOnlyAfterItsMergeDown(t *testing.T) {
 			must(t, g.Destroy())
 			standIn := virt.StandInName(g.info().UUID)
 			if during == nil {
-				g.spoilProfile(uuid.NewSHA1(uuid.NameSpaceOID, []byte(standIn)).String())
+				g.spoilProfile(nameuuid.New(nameuuid.OID, standIn))
 			}
 			replaceForTest(t, &runMergeDown, func(_ context.Context, _ guestHost, name string, job blockJob) error {
 				if job.progress(1, 2); name != standIn || job.disk != "vda" || copied != 1 {

@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirt"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/nameuuid"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -55,7 +55,7 @@ func withStandIn(ctx context.Context, h *virt.Host, name, target string, work fu
 	defer unlock()
 
 	s := &standIn{host: h, name: virt.StandInName(i.UUID), target: target}
-	s.uuid = uuid.NewSHA1(uuid.NameSpaceOID, []byte(s.name)).String()
+	s.uuid = nameuuid.New(nameuuid.OID, s.name)
 	if err := cmp.Or(s.destroy(ctx), settleNotes(ctx, h, i.UUID)); err != nil {
 		return err
 	}

@@ -11,11 +11,12 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/nameuuid"
 )
 
 // replaceForTest sets a variable until the test ends.
@@ -33,7 +34,7 @@ func guestAndStandIn(t *testing.T, disks string) (*libvirt.Domain, *standIn) {
 	must(t, d.Destroy())
 	i, err := h.Inspect(t.Context(), "mover")
 	must(t, err)
-	return d, &standIn{host: h, guest: i, name: virt.StandInName(i.UUID), uuid: uuid.NewString(), target: "vda"}
+	return d, &standIn{host: h, guest: i, name: virt.StandInName(i.UUID), uuid: uuid.New().String(), target: "vda"}
 }
 
 func noWork(t *testing.T) func(context.Context, *standIn) error {
@@ -214,8 +215,8 @@ func TestFailedMergeLeavesAStoppedGuestOnItsOverlay(t *testing.T) {
 	wantError(t, merge(), "not supported") // The test driver has no QEMU.
 
 	replaceForTest(t, &queryBase, func(context.Context, guestHost, string, string) (baseState, error) { return baseState{}, nil })
-	standIn := uuid.NewSHA1(uuid.NameSpaceOID, []byte(virt.StandInName(g.note.UUID)))
-	makeUnreadable(t, appArmorProfiles+"/libvirt-"+standIn.String()+".files")
+	standIn := nameuuid.New(nameuuid.OID, virt.StandInName(g.note.UUID))
+	makeUnreadable(t, appArmorProfiles+"/libvirt-"+standIn+".files")
 	wantError(t, merge(), "is a directory")
 	if got := stateOfDisk(g.inspect().Domain, "vda").source; got != g.note.Overlay || lookFor(got) != nil {
 		t.Errorf("got the disk %s (%v), want the overlay", got, lookFor(got))

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"uuid"
 
 	"github.com/beevik/etree"
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -70,7 +70,7 @@ func newBed(t *testing.T, edits ...string) *bed {
 	host, err := virt.Open(t.Context(), "test:///default")
 	check.Must(t, err)
 	t.Cleanup(func() { host.Close() })
-	b := &bed{T: t, host: host, dir: t.TempDir(), uuid: uuid.NewString(), before: map[string]func() error{}}
+	b := &bed{T: t, host: host, dir: t.TempDir(), uuid: uuid.New().String(), before: map[string]func() error{}}
 	b.name = "web-" + b.uuid[:8]
 	host.Images.Own, host.Log = t.TempDir(), slog.New(slog.NewTextHandler(&b.log, nil))
 	replace(t, &virt.DefinitionDir, filepath.Join(b.dir, "absent"))

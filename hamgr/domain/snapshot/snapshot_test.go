@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -45,7 +45,7 @@ func TestListDescribesSnapshotsOldestFirst(t *testing.T) {
 func TestListIgnoresAnotherGuestWithTheSameName(t *testing.T) {
 	b := newBed(t)
 	b.take("monday", false)
-	if got, err := List(t.Context(), b.host, b.name, uuid.NewString()); err != nil || got == nil || len(got) > 0 {
+	if got, err := List(t.Context(), b.host, b.name, uuid.New().String()); err != nil || got == nil || len(got) > 0 {
 		t.Errorf("got %#v and %v, want an empty list", got, err)
 	}
 }

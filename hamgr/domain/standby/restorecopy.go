@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"uuid"
 
 	"github.com/beevik/etree"
-	"github.com/google/uuid"
 
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -30,7 +30,7 @@ func RestoredCopy(from definition.FromBackup, name string) (to definition.FromBa
 	}
 
 	to = from
-	to.Name, to.UUID, to.Autostart = name, uuid.NewString(), new(false)
+	to.Name, to.UUID, to.Autostart = name, uuid.New().String(), new(false)
 	t.SelectElement("name").NotNil().SetText(to.Name)
 	t.SelectElement("uuid").NotNil().SetText(to.UUID)
 	virt.Retitle(t, func(string) string { return name + " (restored copy of " + from.Name + ")" }) // virt-manager shows it.

@@ -7,11 +7,11 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/nameuuid"
 )
 
 // TryRestored checks that libvirt and QEMU can start a definition with restored images, which are given by target. The
@@ -41,7 +41,7 @@ func restoreTrialTree(xml string, images map[string]string) (guestxml.Tree, erro
 		return t, err
 	}
 	// The same guest always gets the same name, because libvirt keeps a log for each name.
-	id := uuid.NewSHA1(uuid.NameSpaceOID, []byte(t.FindElement("uuid").NotNil().Text())).String()
+	id := nameuuid.New(nameuuid.OID, t.FindElement("uuid").NotNil().Text())
 	makeRehearsal(t, rand.Text(), "hamgr-rollback-"+id[:8], id)
 	t.SelectElement("os").NotNil().RemoveAttr("firmware")
 	removeAll(t.Element, "os/firmware", "os/loader", "os/nvram", "os/varstore", "sysinfo/system/entry[@name='uuid']",

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -18,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/preflight"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/internal/nameuuid"
 )
 
 // A trial is a temporary, paused copy of a guest that shows whether this host could run it.
@@ -96,7 +96,7 @@ func makeTrial(t guestxml.Tree) {
 }
 
 func trialUUID(guest string) string {
-	return uuid.NewSHA1(uuid.NameSpaceOID, []byte(virt.TrialName(guest))).String()
+	return nameuuid.New(nameuuid.OID, virt.TrialName(guest))
 }
 
 // removeTrialTPM removes the empty TPM state that some versions of libvirt leave behind. The next trial would reuse it.

@@ -31,3 +31,10 @@ func TestTrialKeepsLogs(t *testing.T) {
 		t.Errorf("got %s (%v), want append=on", text, err)
 	}
 }
+
+// What an interrupted test start has left is found by this UUID, also after an upgrade.
+func TestTrialUUIDNeverChanges(t *testing.T) {
+	if got, want := trialUUID("6f1c2a9e-8d4b-4c57-9a31-0b7e5d2c4f12"), "1ff4531f-d075-582e-8964-46e9deb388b2"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

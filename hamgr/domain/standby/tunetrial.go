@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"uuid"
 
 	"github.com/beevik/etree"
-	"github.com/google/uuid"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
@@ -65,7 +65,7 @@ func tuneTrial(text, emptyDisk, token string) (*libvirtxml.Domain, string, error
 	}
 
 	removeAll(t.Element, "memtune", "numatune", "cputune", "blkiotune", "resource", "launchSecurity", "sysinfo")
-	id := uuid.NewString()
+	id := uuid.New().String()
 	renameAsTest(t, "hamgr-trial-"+id[:8], id)
 	t.SetOwn(virt.MarkNamespace, temporaryMark(token).Element())
 	useOnDemandMemory(t)

@@ -6,8 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
@@ -15,6 +14,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
+	"github.com/hamgr/hamgr/internal/nameuuid"
 )
 
 // The agent answers queries about guests only. The methods here answer them for functions, and pass all others on.
@@ -123,4 +123,4 @@ func (f *Functions) Sightings(ctx context.Context) ([]core.GuestReport, error) {
 var uuidSpace = uuid.MustParse("7c0e2f3a-5b64-4a8e-9a3b-0f5f6b1f1c55")
 
 // UUID derives a function's UUID from its name, so that it is the same on all hosts.
-func UUID(name string) string { return uuid.NewSHA1(uuidSpace, []byte(name)).String() }
+func UUID(name string) string { return nameuuid.New(uuidSpace, name) }

@@ -18,3 +18,10 @@ func TestFunctionsCost(t *testing.T) {
 		t.Errorf("got %+v, want one sample for dhcp, with output 0.5 and rate 200", got)
 	}
 }
+
+// The cluster's state has the UUIDs that earlier releases derived.
+func TestUUIDNeverChanges(t *testing.T) {
+	if got, want := UUID("dhcp"), "30fb533d-5efc-5af6-ab99-d410d0d12a22"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
