@@ -31,6 +31,9 @@ const patience = 30 * time.Second
 
 // chromium returns the headless browser that all dashboard tests share. make test downloads it.
 func chromium(t *testing.T) context.Context {
+	if testing.Short() {
+		t.Skip("-short skips the tests that need a browser")
+	}
 	path := ""
 	for _, name := range []string{"chromium-headless-shell", "chromium", "google-chrome"} {
 		if found, err := exec.LookPath(name); err == nil {
