@@ -22,7 +22,7 @@ func (p proof) verify(c claim) error {
 		if err != nil {
 			return err
 		}
-		if v.outcome > passes && !c.denial {
+		if v > passedEarlier && !c.denial {
 			return fmt.Errorf("job %q has no current pass", name)
 		}
 	}

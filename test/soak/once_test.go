@@ -83,7 +83,7 @@ func TestSkippedJobHasNotPassed(t *testing.T) {
 
 		r, err := readRecord(s.recordPath())
 		check.Must(t, err)
-		if got := r[j.name].verdict().outcome == passes; got != (want == "ok") {
+		if got := r[j.name].verdict() == passes; got != (want == "ok") {
 			t.Errorf("%q: got recorded %v, want %v", output, got, !got)
 		}
 	}

@@ -38,11 +38,13 @@ var newestRelease = release.Newest[:8]
 func (e entry) verdict() verdict {
 	switch {
 	case e.failed:
-		return verdict{fails, e.date}
+		return fails
+	case e.release == newestRelease:
+		return passes
 	case e.release != "":
-		return verdict{passes, e.date}
+		return passedEarlier
 	}
-	return verdict{outcome: untested}
+	return untested
 }
 
 var recordLine = regexp.MustCompile(`^([0-9a-f]{40,64}) (\d{4}-\d\d-\d\d) ([0-9a-f]{8}) (passed|failed) (\S.*)$`)

@@ -64,7 +64,7 @@ func TestReleaseCheck(t *testing.T) {
 		flag.CommandLine = flag.NewFlagSet("soak", flag.PanicOnError)
 		main()
 		got, page := shell(t, tree, "xargs <out/ran"), shell(t, tree, "cat "+statusPage)
-		if got != step.want || !strings.Contains(page, "Passed on") {
+		if got != step.want || !strings.Contains(page, "| Passed |") {
 			t.Fatalf("%s: got the jobs %q and the page %q, want %q and a pass", step.name, got, page, step.want)
 		}
 	}

@@ -20,32 +20,20 @@ const (
 	jobsHeader = "| Row | Jobs |\n"
 )
 
-// outcome ranks results from the best to the worst.
-type outcome int
+// verdict is what the manual says about some jobs. The values are ranked from the best to the worst, and the worst one
+// counts for several jobs together.
+type verdict int
 
 const (
-	passesInCI outcome = iota // on every commit, and therefore without a date
+	passesInCI verdict = iota // on every commit
 	passes
+	passedEarlier // before the newest release
 	untested
 	fails
 )
 
-// verdict is what the manual says about some jobs.
-type verdict struct {
-	outcome outcome
-	date    string
-}
-
 func (v verdict) String() string {
-	return [...]string{"Passes in CI", "Passed on ", "No recorded run", "Failed on "}[v.outcome] + v.date
-}
-
-// and returns the verdict on two sets of jobs together, which is the worse one, or else the older one.
-func (v verdict) and(other verdict) verdict {
-	if other.outcome > v.outcome || other.outcome == v.outcome && other.date < v.date {
-		return other
-	}
-	return v
+	return [...]string{"Passes in CI", "Passed", "Passed with older code", "No recorded run", "Failed"}[v]
 }
 
 // proof holds the results that the manual may cite.
@@ -66,7 +54,7 @@ var (
 	codeSpan      = regexp.MustCompile("`([^`]+)`")
 	// statusRow captures a row up to its result, and the row's subject.
 	statusRow = regexp.MustCompile(
-		`(?m)^(\| ([^|\n]+) \|.*\| )(?:(?:Passed|Failed) on \S+|No recorded run|Never tested) \|$`)
+		`(?m)^(\| ([^|\n]+) \|.*\| )(?:Passed[^|\n]*|Failed|No recorded run|Never tested) \|$`)
 )
 
 func readProof(root string) (proof, error) {
@@ -97,19 +85,19 @@ func readProof(root string) (proof, error) {
 // without ONLY stands for all of its parts.
 func (p proof) verdictOf(name string) (verdict, error) {
 	if slices.Contains(targetsInCI, name) {
-		return verdict{outcome: passesInCI}, nil
+		return passesInCI, nil
 	}
 	if slices.ContainsFunc(p.jobs, func(j *job) bool { return j.name == name }) { // "race" is not "race ./qmp" too.
 		return p.record[name].verdict(), nil
 	}
-	v, found := verdict{outcome: passesInCI}, p.quick[name]
+	v, found := passesInCI, p.quick[name]
 	for _, j := range p.jobs {
 		if packageInName.ReplaceAllString(j.name, "") == name || strings.HasPrefix(j.name, name+" ONLY=") {
-			v, found = v.and(p.record[j.name].verdict()), true
+			v, found = max(v, p.record[j.name].verdict()), true
 		}
 	}
 	if !found {
-		return verdict{outcome: untested}, fmt.Errorf("there is no job %q", name)
+		return untested, fmt.Errorf("there is no job %q", name)
 	}
 	return v, nil
 }
@@ -142,10 +130,10 @@ func (p proof) verdictOfAll(names []string) (all verdict, err error) {
 		if err != nil {
 			return v, err
 		}
-		all = all.and(v)
+		all = max(all, v)
 	}
-	if all.outcome == passesInCI {
-		return all, fmt.Errorf("the row with %s needs a soak job, which gives it a date", names[0])
+	if all == passesInCI {
+		return all, fmt.Errorf("the row with %s needs a soak job, whose runs are recorded", names[0])
 	}
 	return all, nil
 }

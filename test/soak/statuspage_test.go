@@ -32,7 +32,7 @@ func TestStatusPageMatchesRecord(t *testing.T) {
 			t.Errorf(`this row has no result; end it with "Never tested", and run make reference: %s`, row)
 		case !strings.Contains(want, row):
 			t.Errorf("this row is outdated; run make reference: %s", row)
-		case strings.Contains(row, "| Failed on") != strings.Contains(row, "Cause:"):
+		case strings.Contains(row, "| Failed |") != strings.Contains(row, "Cause:"):
 			t.Errorf(`a row must contain "Cause:" if it fails, and only then: %s`, row)
 		}
 	}
@@ -52,8 +52,8 @@ func TestFillIn(t *testing.T) {
 	p := proof{
 		jobs: []*job{{name: "new"}, {name: "old"}, {name: "bad"}, {name: "never"}},
 		record: record{
-			"new": somePass, "old": {release: "01234567", date: "2025-05-06"},
-			"bad": {release: "01234567", date: "2025-07-08", failed: true},
+			"new": somePass, "old": {release: "01234567"},
+			"bad": {release: "01234567", failed: true},
 		},
 		quick: map[string]bool{"quick": true},
 	}
@@ -61,13 +61,11 @@ func TestFillIn(t *testing.T) {
 	for jobs, want := range map[string]string{
 		"":                  "Never tested",
 		"new never old":     "No recorded run",
-		"quick new quick":   "Passed on 2026-01-02",
-		"new old new":       "Passed on 2025-05-06",
-		"old bad never new": "Failed on 2025-07-08",
+		"quick new quick":   "Passed",
+		"new old new":       "Passed with older code",
+		"old bad never new": "Failed",
 	} {
-		for _, before := range []string{
-			"Never tested", "No recorded run", "Passed on 2020-01-01", "Failed on 2020-01-01",
-		} {
+		for _, before := range []string{"Never tested", "No recorded run", "Passed", "Passed with older code", "Failed"} {
 			got, err := p.fillIn(row(before), rowJobs{"A `flag`": strings.Fields(jobs)})
 			if err != nil || got != row(want) {
 				t.Errorf("%s: got %q and %v, want %q", jobs, got, err, row(want))
@@ -160,7 +158,7 @@ func TestCombinedJobDoesNotNeedItsParts(t *testing.T) {
 		jobs:   []*job{{name: "race ./a"}, {name: "race"}},
 		record: record{"race": {commit: "1", release: newestRelease}},
 	}
-	if got, err := p.verdictOf("race"); got.outcome != passes || err != nil {
+	if got, err := p.verdictOf("race"); got != passes || err != nil {
 		t.Errorf("got %v and %v, want a pass", got, err)
 	}
 }
