@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -231,11 +232,17 @@ func TestRunLooksAfterPoolsAndAbandonedMoves(t *testing.T) {
 	id, err := authority.Identity("h1", netip.MustParseAddr("127.0.0.1"))
 	check.Must(t, err)
 	moveFailure := &awaitedLine{text: "interrupted disk move"}
+	hostWithHook(t, "true")
+	var hookReported atomic.Bool
+	elsewhere := core.Protection{Order: core.Order{Domain: "web1", Mode: core.Buffer}, Owner: core.Owner{Primary: "h2"}}
 	a := New(node.New(node.Config{
 		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: t.TempDir(),
 		Endpoint: &transport.Endpoint{Addr: "127.0.0.1", Identity: id},
 		Log:      slog.New(slog.NewTextHandler(moveFailure, nil)),
-	}, &fixedCluster{state: core.State{Index: 1}}))
+		ReportProblem: func(subject, problem string) {
+			hookReported.CompareAndSwap(false, subject == "hooks" && problem != "")
+		},
+	}, &fixedCluster{state: core.State{Index: 1, Protections: map[string]core.Protection{"web1": elsewhere}}}))
 
 	h := newBench(t).a.node.Libvirt
 	check.Must(t, os.WriteFile(filepath.Join(h.Images.Own, "moves"), nil, 0o600)) // It should be a directory.
@@ -253,6 +260,14 @@ func TestRunLooksAfterPoolsAndAbandonedMoves(t *testing.T) {
 	check.Until(t, "the pool is marked", func() bool {
 		text, _ := os.ReadFile(marker)
 		return len(text) > 0
+	})
+	check.Until(t, "the hook is reported", hookReported.Load)
+	check.Until(t, "virsh is watched", func() bool {
+		descriptors, _ := filepath.Glob("/proc/self/fd/*")
+		return slices.ContainsFunc(descriptors, func(fd string) bool {
+			target, _ := os.Readlink(fd)
+			return target == "anon_inode:[fanotify]"
+		})
 	})
 	cancel()
 	check.Must(t, check.Receive(t, ended, "Run returns"))

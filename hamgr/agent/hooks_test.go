@@ -89,3 +89,15 @@ func TestHookThatComesAndGoesIsReportedOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestHooksAreNotWatchedIfNobodyListens(t *testing.T) {
+	a, _ := hostWithHook(t, "true")
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*hookInterval)
+		defer cancel()
+		a.watchHooks(ctx, func() core.State {
+			t.Error("the hooks were examined")
+			return core.State{}
+		})
+	})
+}

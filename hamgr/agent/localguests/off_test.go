@@ -7,6 +7,8 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/primary/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -115,6 +117,15 @@ func TestEditsAndMissingImagesOfAGuestThatIsOff(t *testing.T) {
 			change:  func(_ *guest, p *core.Protection) { p.MissingImage = "/template" },
 			missing: "/template", edited: true, err: errInjected,
 		},
+		"lost firmware state beside it": {
+			disk:    apiv1.DiskFile{Target: "vda", Newest: "/hung", Format: "qcow2"},
+			change:  func(g *guest, _ *core.Protection) { g.lostFirmware = "/v" },
+			missing: "/v", edited: true, err: errInjected,
+		},
+		"it is not known to be off": {
+			disk:   apiv1.DiskFile{Target: "vda", Newest: "/hung", Format: "qcow2"},
+			change: func(_ *guest, p *core.Protection) { p.Phase = core.Solo },
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -156,4 +167,15 @@ func TestMissingImageIsNotWithdrawnWhileLibvirtFails(t *testing.T) {
 			w.t.Errorf("got the commands %+v, want the report withdrawn", w.proposed)
 		}
 	})
+}
+
+func TestHostComparesTheDefinitionWithTheOneThatWasSent(t *testing.T) {
+	h := realHost{n: &node.Node{Config: node.Config{DataDir: t.TempDir()}}}
+	p, sent := core.Protection{Order: core.Order{UUID: "u"}}, virt.Info{XML: "<domain><memory>1</memory></domain>"}
+	check.Must(t, diskmirror.ObserveOff(nil).WithSettings(sent).Record(h.n, p.UUID, "first"))
+	for xml, want := range map[string]bool{sent.XML: false, "<domain><memory>2</memory></domain>": true} {
+		if got := h.SettingsChanged(p, virt.Info{XML: xml}); got != want {
+			t.Errorf("%s: got changed = %t, want %t", xml, got, want)
+		}
+	}
 }

@@ -6,6 +6,8 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/primary/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/test/check"
@@ -34,5 +36,16 @@ func TestGuestsThatStartFromTheirHostsDefinition(t *testing.T) {
 				return errors.Join(d.Destroy(), d.Undefine()) // Only a running guest can be destroyed.
 			})))
 		})
+	}
+}
+
+func TestEditOfAGuestThatIsOffIsNoticed(t *testing.T) {
+	n := &node.Node{Config: node.Config{DataDir: t.TempDir()}}
+	p, sent := core.Protection{Order: core.Order{UUID: "u"}}, virt.Info{XML: "<domain><memory>1</memory></domain>"}
+	check.Must(t, diskmirror.ObserveOff(nil).WithSettings(sent).Record(n, p.UUID, "first"))
+	for xml, want := range map[string]bool{sent.XML: false, "<domain><memory>2</memory></domain>": true} {
+		if got := SettingsChanged(n, p, virt.Info{XML: xml}); got != want {
+			t.Errorf("%s: got changed = %t, want %t", xml, got, want)
+		}
 	}
 }

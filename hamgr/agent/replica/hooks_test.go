@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/hooks"
@@ -53,7 +55,15 @@ func TestHooksThatIgnoredTheReplicaLearnOfTheTakeover(t *testing.T) {
 		}
 
 		must(t, os.WriteFile(calls, nil, 0o600))
-		c.CallMissedHooks(t.Context(), []string{guest})
+		var log strings.Builder
+		stopping, stop := context.WithCancel(t.Context())
+		stop() // The next daemon would not call the hooks.
+		next := &Host{node: &node.Node{Cluster: c.node.Cluster, Libvirt: libvirt}}
+		next.node.Log = slog.New(slog.NewTextHandler(&log, nil))
+		next.CallMissedHooks(stopping, []string{guest})
+		if logged := strings.Contains(log.String(), "may not know"); logged != (guest == "test") {
+			t.Errorf("%s: got the log %q, want a warning if a hook has failed", guest, &log)
+		}
 		if got, _ := os.ReadFile(calls); "former\n"+string(got) != want {
 			t.Errorf("%s: got the calls %q after a crash, want those of %q", guest, got, want)
 		}
@@ -64,6 +74,29 @@ func TestHooksThatIgnoredTheReplicaLearnOfTheTakeover(t *testing.T) {
 		err = c.callHooks(t.Context(), x.order)
 		if got, _ := os.ReadFile(calls); err == nil || len(got) > 0 {
 			t.Errorf("%s: got the calls %q and %v without libvirt, want only an error", guest, got, err)
+		}
+	}
+}
+
+func TestHookThatMissesATakeoverRaisesAnAlarm(t *testing.T) {
+	previous := hooks.Dir
+	t.Cleanup(func() { hooks.Dir = previous })
+	for script, want := range map[string]bool{`: 'state="waiting"' 'started'`: true, "true": false} {
+		hooks.Dir = t.TempDir()
+		must(t, os.WriteFile(filepath.Join(hooks.Dir, "qemu"), []byte(script), 0o755))
+		c, r := protectedSite(t)
+		x := c.failOver(r)
+		c.apply(core.Command{Kind: core.Restored})
+		libvirt, err := virt.Open(t.Context(), "test:///default")
+		must(t, err)
+		libvirt.Close()
+		c.node.Libvirt, x.guest, x.promotion, x.order.Former = libvirt, &fakeQEMU{}, &promotion{}, ""
+
+		x.settle(time.Now())
+		c.work.Wait()
+		isAlarm := func(e core.Event) bool { return e.Kind == core.Trouble && strings.Contains(e.Cause, "hooks on h2") }
+		if events := c.State().Events; slices.ContainsFunc(events, isAlarm) != want {
+			t.Errorf("%s: got the events %+v without libvirt, want an alarm: %t", script, events, want)
 		}
 	}
 }

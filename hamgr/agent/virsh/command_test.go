@@ -27,6 +27,7 @@ func TestCommandNamesOnlyItsGuests(t *testing.T) {
 		{args: []string{"-ctest:///default.xml", "resume", "web1"}, domains: []string{"web1"}},
 		{args: []string{"--connect", "qemu:///system", "-k", "0", "resume", "web1"}, domains: []string{"web1"}},
 		{args: []string{"--connect=qemu:///system", "resume", "web1"}, domains: []string{"web1"}},
+		{args: []string{"--re", "domstate", "web1"}, domains: []string{"web1"}}, // That abbreviates --readonly.
 		{args: []string{"resume", "suspend"}, domains: []string{"suspend"}},
 		{args: []string{"setvcpus", "web1", "2"}, domains: []string{"web1"}},
 		{args: []string{"shutdown", "--mode", "agent", "web1", "db1"}, domains: []string{"agent", "web1"}, urgent: true},

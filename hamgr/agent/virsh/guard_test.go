@@ -126,3 +126,41 @@ func TestUrgentCommandsNeedNoBudget(t *testing.T) {
 		}
 	})
 }
+
+func TestGuestWithoutAnIDIsKnownByItsName(t *testing.T) {
+	for _, definition := range []*libvirtxml.Domain{nil, {}} {
+		g := new(Watch).Guard(virt.Info{Name: "web1", UUID: "0a", Domain: definition})
+		if !g.isNamed("web1") || g.isNamed("") {
+			t.Errorf("it is named by web1: %t, and by an empty argument: %t", g.isNamed("web1"), g.isNamed(""))
+		}
+	}
+}
+
+func TestLaterCommandDoesNotHideAnEarlierOne(t *testing.T) {
+	for verb, want := range map[string]time.Duration{"suspend": 200 * ms, "dominfo": 100 * ms} {
+		synctest.Test(t, func(t *testing.T) {
+			g := guardOfWeb1()
+			g.watch.start(1, 200*ms, "dominfo", "web1")
+			g.Await(t.Context(), MaxDelay) // That leaves 100 ms, and nothing for loops.
+			g.watch.start(2, 200*ms, verb, "web1")
+			g.watch.start(1, 200*ms, "dominfo", "web1")
+			if got := g.Await(t.Context(), MaxDelay); got != want {
+				t.Errorf("%s beside a loop delayed a checkpoint by %v, want %v", verb, got, want)
+			}
+		})
+	}
+}
+
+func TestBudgetRefillsDuringUrgentCommands(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := guardOfWeb1()
+		g.watch.start(1, time.Hour, "dominfo", "web1")
+		g.Await(t.Context(), MaxDelay)
+		g.watch.start(2, time.Hour, "suspend", "web1")
+		g.Await(t.Context(), MaxDelay)
+		g.watch.start(3, time.Hour, "dominfo", "web1")
+		if got, want := g.Await(t.Context(), MaxDelay), MaxDelay*refillPercent/100; got < want-ms || got > want {
+			t.Errorf("a command delayed a checkpoint by %v, want the %v that were refilled", got, want)
+		}
+	})
+}

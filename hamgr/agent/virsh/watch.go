@@ -13,6 +13,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -68,14 +69,28 @@ func (w *Watch) Run(ctx context.Context, programs []string) error {
 	events := os.NewFile(uintptr(fd), "fanotify")
 	defer events.Close()
 
+	w.follow(ctx, events, func() {
+		for _, path := range programs { // A mark belongs to the file, which an upgrade replaces.
+			_ = unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_OPEN_EXEC, unix.AT_FDCWD, path)
+		}
+	})
+	return nil
+}
+
+// eventSource is the part of os.File that follow uses.
+type eventSource interface {
+	io.Reader
+	SetReadDeadline(t time.Time) error
+}
+
+// follow examines the processes that events reports until ctx ends. It calls mark at first, and at each markInterval.
+func (w *Watch) follow(ctx context.Context, events eventSource, mark func()) {
 	var examining errgroup.Group
 	examining.SetLimit(maxExamined)
 	defer func() { _ = examining.Wait() }()
 
 	for buffer := make([]byte, maxExamined*unix.FAN_EVENT_METADATA_LEN); ctx.Err() == nil; {
-		for _, path := range programs { // A mark belongs to the file, which an upgrade replaces.
-			_ = unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_OPEN_EXEC, unix.AT_FDCWD, path)
-		}
+		mark()
 		_ = events.SetReadDeadline(time.Now().Add(wait.UntilTick(markInterval)))
 		stop := context.AfterFunc(ctx, func() { _ = events.SetReadDeadline(time.Now()) })
 		for n, err := events.Read(buffer); err == nil; n, err = events.Read(buffer) {
@@ -90,7 +105,6 @@ func (w *Watch) Run(ctx context.Context, programs []string) error {
 		stop()
 		_ = wait.Sleep(ctx, pollInterval) // A read also fails while this process has no free descriptor.
 	}
-	return nil
 }
 
 // decode returns the processes that some events report, each with the file that it is about to run.
@@ -98,10 +112,10 @@ func decode(events []byte) map[int]os.FileInfo {
 	started := map[int]os.FileInfo{}
 	for event := range slices.Chunk(events, unix.FAN_EVENT_METADATA_LEN) {
 		var e unix.FanotifyEventMetadata
-		if _, err := binary.Decode(event, binary.NativeEndian, &e); err != nil || e.Fd == unix.FAN_NOFD {
+		if _, err := binary.Decode(event, binary.NativeEndian, &e); err != nil {
 			continue
 		}
-		file := os.NewFile(uintptr(e.Fd), "virsh")
+		file := os.NewFile(uintptr(e.Fd), "virsh")                 // For FAN_NOFD it is nil, whose methods fail.
 		if program, err := file.Stat(); err == nil && e.Pid != 0 { // The PID is 0 for a process in another namespace.
 			started[int(e.Pid)] = program
 		}
@@ -120,7 +134,7 @@ func (w *Watch) examine(ctx context.Context, pid int, program os.FileInfo, began
 	var args []string
 	wait.Within(ctx, MaxDelay, pollInterval, func() bool {
 		running, err := os.Stat(exe)
-		if err == nil && os.SameFile(running, program) { // Until then, it has its parent's arguments.
+		if os.SameFile(running, program) { // Until then, it has its parent's arguments.
 			args, err = process.CmdLine()
 		}
 		return err != nil || len(args) > 0

@@ -25,6 +25,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/health"
 	"github.com/hamgr/hamgr/hamgr/health/diskhealth"
 	"github.com/hamgr/hamgr/hamgr/hosts"
+	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/internal/durable"
 	"github.com/hamgr/hamgr/internal/storageid"
 	"github.com/hamgr/hamgr/storage/qcow2"
@@ -326,6 +327,11 @@ func TestGuestWithoutItsFirmwareStateStartsFromItsReplica(t *testing.T) {
 	if err := s.start(nil); !errors.Is(err, errEditedToo) || s.booted || s.guest().BootsSpare("h2") {
 		t.Errorf("after an edit: got %v and booted = %t, want a refusal", err, s.booted)
 	}
+	stale := s.guest()
+	stale.Spare.CompleteAt = 0
+	if err := Start(t.Context(), s.node, stale, func() error { return nil }); err != nil {
+		t.Errorf("without a complete replica: got %v, want a boot", err)
+	}
 
 	note["settings"] = fmt.Appendf(nil, `{"firmware":[{"path":%q,"inode":1}]}`, variables)
 	check.Must(t, record.Store(note))
@@ -333,4 +339,13 @@ func TestGuestWithoutItsFirmwareStateStartsFromItsReplica(t *testing.T) {
 	if err := s.start(nil); s.booted || !s.guest().BootsSpare("h2") {
 		t.Errorf("got %v and booted = %t, want a start on h2", err, s.booted)
 	}
+}
+
+func TestImageThatOnlyQEMUCanReadLacksNothing(t *testing.T) {
+	squash.Run(t, func(share string) {
+		image := squash.File(t, share+"/image", qcow2.Header{BackingFile: share + "/gone"}.Bytes())
+		if got, err := MissingBacking(t.Context(), image); got != "" || err != nil {
+			t.Errorf("got %q and %v, want neither a missing file nor an error", got, err)
+		}
+	})
 }

@@ -201,3 +201,70 @@ func TestDiskRisksNeedNoRecord(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordOfNetworksChangesOnlyWithTheDefinition(t *testing.T) {
+	f := newFixture(t, core.Buffer)
+	f.useTestDriver(t)
+	cluster := f.inCluster(t, func(p *core.Protection) { p.OwnNetworks = "earlier" })
+	w := riskWatch{link: f.link, problem: &cause{}, began: time.Now().Add(time.Hour)}
+	f.define(t, onNetwork("gone"))
+	if w.update(); cluster.Guest("g1").OwnNetworks != "earlier" {
+		t.Errorf("got the record %q after an error, want the earlier one", cluster.Guest("g1").OwnNetworks)
+	}
+
+	f.define(t, onNetwork("default"))
+	w.update()
+	f.link.node.Libvirt.Close()
+	cluster.Edit("g1", func(p *core.Protection) { p.OwnNetworks = "" })
+	if w.update(); cluster.Guest("g1").OwnNetworks != "default" {
+		t.Errorf("got the record %q, want it repeated without libvirt", cluster.Guest("g1").OwnNetworks)
+	}
+}
+
+func TestGuestThatIsNoLongerProtectedHasNoRisk(t *testing.T) {
+	f := newFixture(t, core.Buffer)
+	f.useTestDriver(t)
+	counted := &countingCluster{Cluster: clustertest.New(t, "h1", "h2")}
+	f.link.node.Cluster = counted
+	f.define(t, onNetwork("default"))
+	w := riskWatch{link: f.link, problem: &cause{}}
+	if w.update(); w.problem.get() != "" || counted.proposals > 0 {
+		t.Errorf("got %q and %d reports, want none", w.problem.get(), counted.proposals)
+	}
+}
+
+func TestRisksOfDisksAreReportedUntilTheyAreAccepted(t *testing.T) {
+	h := newFixture(t, core.Buffer).useTestDriver(t)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, core.Buffer)
+		cluster := f.inCluster(t, func(p *core.Protection) { p.Accept = []string{core.RiskHooks, core.RiskDiskLocks} })
+		f.define(t, "<disk type='block'><source dev='/dev/null'/><target dev='vdb'/></disk>")
+		f.link.node.Libvirt, f.link.info.Domain = h, f.link.changed.Load()
+		f.link.policy.Encrypted = []string{"vdb"} // Its storage is then not examined.
+		volumes := []image.Disk{{Target: "vdb", Image: image.Image{Path: "/dev/null"}}}
+		f.link.workers.Go(func() { watchRisks(f.link, volumes, &f.degraded.unaccepted) })
+		time.Sleep(definitionInterval / 2)
+		wantRisk(t, "at first", &f.degraded.unaccepted, "--accept block-device,disk-locks,hooks")
+
+		cluster.Edit("g1", func(p *core.Protection) { p.Accept = []string{core.RiskBlockDevice, core.RiskDiskLocks} })
+		time.Sleep(definitionInterval)
+		wantRisk(t, "with consent", &f.degraded.unaccepted, "")
+	})
+}
+
+func TestOnlyAnAgentOrASteadyClockKeepsTheTime(t *testing.T) {
+	channel := func(target string) string { return "<devices><channel type='unix'>" + target + "</channel></devices>" }
+	for xml, want := range map[string]int{
+		channel(""):                          1,
+		channel("<target type='guestfwd'/>"): 1,
+		channel("<target type='virtio' name='com.redhat.spice.0' state='connected'/>"):     1,
+		channel("<target type='virtio' name='org.qemu.guest_agent.0' state='connected'/>"): 0,
+		"<cpu><feature policy='require' name='invtsc'/></cpu>":                             0,
+	} {
+		d, err := guestxml.Parse("<domain type='kvm'>" + xml + "</domain>")
+		check.Must(t, err)
+		if got := new(riskWatch).clockRisk(d); len(got) != want {
+			t.Errorf("%s: got %q, want %d risks", xml, got, want)
+		}
+	}
+}

@@ -81,8 +81,9 @@ func TestMeterReadsAndLimitsItsSocket(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		m := newLinkMeter()
-		if m.run(ctx, conn); m.last.State != unix.BPF_TCP_ESTABLISHED {
-			t.Errorf("got the sample %+v, want one of an open connection", m.last)
+		m.noteYield(true)
+		if m.run(ctx, conn); m.last.State != unix.BPF_TCP_ESTABLISHED || m.yielded {
+			t.Errorf("got the sample %+v and yielded = %t, want an open connection that has not", m.last, m.yielded)
 		}
 	})
 }
@@ -244,6 +245,10 @@ func TestPredictionOnlyLowersTheRateOfALossyLink(t *testing.T) {
 	if clean.noteYield(true); clean.ceiling() != 0 || clean.loss() != 0 {
 		t.Errorf("got a ceiling of %g and a loss of %g without any packet, want none", clean.ceiling(), clean.loss())
 	}
+	steady := lossyLink()
+	if steady.noteYield(false); steady.takeRate() == 0 {
+		t.Error("got no rate of a link that has kept BBR")
+	}
 	lossy := lossyLink()
 	if lossy.noteYield(true); lossy.takeRate() != 0 {
 		t.Error("got the rate that the link had with BBR")
@@ -251,8 +256,22 @@ func TestPredictionOnlyLowersTheRateOfALossyLink(t *testing.T) {
 	if f := (flowControl{full: true, peak: 1e5, ceiling: 1e6}); f.plainRate() != 1e5 {
 		t.Errorf("got %g bytes per second, want the lower rate that was measured", f.plainRate())
 	}
-	if f := (flowControl{ceiling: 12e6}); !f.holds(200<<10, time.Second) {
-		t.Error("the start of a burst has not paused the guest on a link that was never full")
+}
+
+func TestStartOfABurstPausesTheGuestOnlyOnASlowLink(t *testing.T) {
+	for name, c := range map[string]struct {
+		flow flowControl
+		want bool
+	}{
+		"it is predicted to be slow": {flowControl{ceiling: 12e6}, true},
+		"it was measured":            {flowControl{full: true, peak: 12e6}, true},
+		"nothing is known":           {flowControl{}, false},
+		"the guest runs in slices":   {flowControl{ceiling: 12e6, slice: minSlice}, false},
+		"the size is as before":      {flowControl{ceiling: 12e6, previous: 200 << 10}, false},
+	} {
+		if got := c.flow.holds(200<<10, time.Second); got != c.want {
+			t.Errorf("%s: got a pause: %t, want %t", name, got, c.want)
+		}
 	}
 }
 

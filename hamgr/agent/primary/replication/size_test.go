@@ -34,6 +34,7 @@ func TestAddedDiskStaysEncrypted(t *testing.T) {
 		"the first disks":          {core.Order{}, "/crypt", "/crypt", "vda vdb"},
 		"plain":                    {hadVDA, "/plain", "/plain", ""},
 		"an earlier protection":    {hadVDA, "/crypt", "/crypt", "vdb"},
+		"recorded already":         {core.Order{Encrypted: []string{"vda"}}, "/hung", "/crypt", "vdb"},
 		"without origins":          {core.Order{Disks: true}, "/crypt", "/crypt", ""},
 		"on the network":           {hadVDA, "/hung", "rbd:pool/a", ""},
 		"a copy of hamgr":          {hadVDA, "/hung", "/copy", ""},
