@@ -43,7 +43,7 @@ var platforms = []string{"12", "13", "13-backports", "testing", "qemu-update", "
 var benchmarks = []string{
 	"site",
 	"overhead", "sustained", "large", "failover", "decision", "upload", "hosts", "idle", "density", "scale", "annex",
-	"backup", "snapshot", "idle-daemons", "reprotect", "drain", "drain-many", "outage", "disk",
+	"backup", "snapshot", "idle-daemons", "reprotect", "drain", "drain-many", "outage", "disk", "jobs",
 }
 
 // makeJobs returns the jobs that run a target of the Makefile.
