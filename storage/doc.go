@@ -22,7 +22,7 @@
 //	a copy's life  open.go, continue.go, flush.go, seal.go, promote.go, demote.go, remove.go
 //	metadata       info.go, inspect.go, mark.go, metadata.go, manifest.go, labels.go
 //	resyncs        checksums.go, staging.go, stagedwrite.go, merge.go
-//	speed          pacing.go, prefetch.go
+//	speed          pacing.go, writeback.go, prefetch.go
 //	readers        snapshot*.go, view.go, seed.go, changes.go
 //	free space     space.go, claim.go, reserve.go, nospace.go, evict*.go
 //	failures       failure.go, healthcheck.go, stall.go

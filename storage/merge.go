@@ -112,6 +112,7 @@ func (s *staging) retriesRead(err error) bool {
 func (d *Disks) recordStaging() error {
 	for range flushRounds { // Each round flushes what was committed during the previous one.
 		began := time.Now()
+		d.prepareFlushOfAll()
 		if err := d.syncFiles(); err != nil {
 			return err
 		}
@@ -191,6 +192,7 @@ func (d *Disks) moveBatch(s *staging) error {
 	if len(moved) == 0 {
 		return nil
 	}
+	d.prepareFlush(to)
 	if err := to.sync(); err != nil {
 		return err
 	}

@@ -66,7 +66,14 @@ func (d *Disks) addOverlay(ctx context.Context, i int, pool string, replaces boo
 		return err
 	}
 	if replaces {
-		if err := copyClusters(ctx, DataOf(path), &diskFile{File: file, overlay: &l, changing: true}, disk); err != nil {
+		to, err := rewriteTarget(file, &l)
+		if err != nil {
+			return err
+		}
+		if err := copyClusters(ctx, DataOf(path), to, disk); err != nil {
+			return err
+		}
+		if err := to.writeInSteps(); err != nil {
 			return err
 		}
 	}
@@ -193,7 +200,26 @@ func (c *clusterCopy) copy(ctx context.Context, start uint64, entry []byte) erro
 	if v, err := capacityAt(c.to.Name()); err == nil && v.room() < rewriteBatch*cluster {
 		return errReserved(c.to)
 	}
+	if err := c.to.writeInSteps(); err != nil {
+		return err
+	}
 	return c.to.syncData() // This keeps the end of the copy as quick as the rest.
+}
+
+// rewriteTarget returns a new overlay as a diskFile that counts no changes, and has only one descriptor.
+func rewriteTarget(file *os.File, l *layout) (*diskFile, error) {
+	f := &diskFile{File: file, poll: file, overlay: l, changing: true}
+	err := f.examine()
+	if err == nil {
+		_ = takeUnreported(f.opened) // See newDiskFile.
+	}
+	return f, err
+}
+
+// writeInSteps prepares the flush of a rewriteTarget, and returns the error that this has taken from that flush.
+func (f *diskFile) writeInSteps() error {
+	f.prepareFlush(func() {})
+	return takeUnreported(f.opened)
 }
 
 func (c *clusterCopy) writeZeroes() error {

@@ -122,7 +122,9 @@ func copyIntoOverlay(t *testing.T, dir string, size uint64) *clusterCopy {
 	t.Cleanup(func() { from.Close(); to.Close() })
 	l := newOwnLayout(size)
 	check.Must(t, errors.Join(fromErr, toErr, l.format(to, size, ownBase.Image)))
-	return &clusterCopy{from: from, to: &diskFile{File: to, overlay: &l, changing: true}, size: size, buf: make([]byte, cluster)}
+	target, err := rewriteTarget(to, &l)
+	check.Must(t, err)
+	return &clusterCopy{from: from, to: target, size: size, buf: make([]byte, cluster)}
 }
 
 func tableEntryWith(data, zeroes uint32) []byte {

@@ -128,7 +128,7 @@ func TestClonedBlocksThatDifferAreReadOnce(t *testing.T) {
 // The third block is a hole, and the fifth differs from the primary's.
 func TestAdjacentOlderBlocksShareAWriteAndLeaveTheCache(t *testing.T) {
 	d, _ := newFromImage(t, filledBlocks(1, 2, 0, 3, 4, 5, 6))
-	d.compare.noClone[0] = true
+	d.compare.noClone[0], d.files[0].onExt4 = true, false
 	q := sumsOf(filledBlocks(1, 2, 0, 3, 9, 5, 6))
 	r := &sumRequest{q: q, comparison: d.compare, file: d.files[0], size: 7 * Block}
 

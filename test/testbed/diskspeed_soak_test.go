@@ -281,6 +281,32 @@ func TestBusyGuestsShareAHardDisk(t *testing.T) {
 	l.wantShortBacklog()
 }
 
+// One guest writes far faster than the backup host's disk, while g1 commits ten small transactions a second.
+func TestBulkWriterDoesNotSilenceItsNeighbour(t *testing.T) {
+	l := newLoadedLab(t)
+	l.start(loadImage)
+	tell(t, l.Bed, "h1", "protect", "g1", "--mode", "buffer", "--backup", "h2")
+	before := protectedNow(t, l.Bed)
+	neighbour := l.addGuests(1)[0]
+	const bandwidth = 15e6
+	l.slowDown("h2", volume.Speed{Seek: 4 * time.Millisecond, Bandwidth: bandwidth, Parallel: 1, ReadsFirst: true})
+	defer l.slowDown("h2", volume.Speed{})
+
+	const duration = 35 * time.Second
+	restore := neighbour.Start(t.Context(), diskload.Load{Span: l.span, Size: 1 << 20, Sequential: true, Depth: 4, Rate: 40})
+	quiet, err := l.run(diskload.Load{Flush: true, Rate: 10, Duration: duration}).Wait()
+	must(t, err)
+	written := float64(restore.Progress().Completed<<20) / quiet.Took.Seconds()
+	t.Logf("g1 was silent for %v, and its neighbour wrote %.1f MB/s", quiet.Silence, written/1e6)
+	if quiet.Silence >= time.Second || written < bandwidth/2 {
+		t.Error("want less than a second, and at least half of the disk's speed")
+	}
+	l.wantSameReplica(before)
+	l.wantShortBacklog()
+	_, err = restore.Stop()
+	must(t, err)
+}
+
 func TestShortStallLeavesAShortBacklog(t *testing.T) {
 	l := newLoadedLab(t)
 	l.start(loadImage)

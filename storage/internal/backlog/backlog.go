@@ -3,7 +3,9 @@
 // Each disk of a replica has an Account with its Device. The account collects the writes since the last flush, says
 // when the next flush is due, and returns the credit for further writes.
 //
-// The package reads no clock and starts no goroutine. All methods are safe for concurrent use.
+// A Queue and the Dirty pages of each file decide in which steps that backlog reaches the device (queue.go).
+//
+// The package starts no goroutine, and only the write-back reads the clock. All methods are safe for concurrent use.
 package backlog
 
 import (
