@@ -104,8 +104,7 @@ func diskRowNames() (names []string) {
 }
 
 // selectDiskParts returns the parts that the flags leave, with only the selected rows and variants. Each of the
-// release's variants follows its counterpart. A part whose hosts have their own kernels runs only if it is named, and
-// without the release.
+// release's variants follows its counterpart. A part whose hosts have their own kernels runs only if it is named.
 func selectDiskParts(partList, rowList, variantList string) (selected []diskPart, err error) {
 	parts, partErr := parseNames("part", partList, diskPartNames())
 	rows, rowErr := parseNames("row", rowList, diskRowNames())
@@ -119,7 +118,6 @@ func selectDiskParts(partList, rowList, variantList string) (selected []diskPart
 		if part.storage.ownKernels && parts == nil {
 			continue
 		}
-		withRelease := has(variants, released.name) && !part.storage.ownKernels
 		all := part.rows
 		part.rows = nil
 		for _, row := range all {
@@ -129,7 +127,7 @@ func selectDiskParts(partList, rowList, variantList string) (selected []diskPart
 				if has(variants, v.name) {
 					row.variants = append(row.variants, v)
 				}
-				if has(variants, v.name) && v.mode != "" && withRelease {
+				if has(variants, v.name) && v.mode != "" && has(variants, released.name) {
 					row.variants = append(row.variants, v.inRelease())
 				}
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,7 +82,11 @@ func drbdPart(name, how string, delayMilliseconds int) diskPart {
 		}
 		p.rows = append(p.rows, diskRow{
 			name: load.name, how: load.how, variants: []diskVariant{diskUnprotected, diskDRBD, diskRestart},
-			goals: []diskGoal{{metric: throughput, variant: diskRestart, peer: diskDRBD}},
+			goals: []diskGoal{
+				{metric: throughput, variant: diskRestart, peer: diskDRBD},
+				{metric: throughput, variant: diskRestart.inRelease(), peer: diskDRBD},
+			},
+			guarded: []metric{throughput},
 			measure: func(ctx context.Context, l *diskLab, v diskVariant) (sample, error) {
 				return l.guests[v.name+"load"].turnBesideDRBD(ctx, load)
 			},
@@ -107,7 +112,7 @@ func (l *diskLab) prepareDRBD(ctx context.Context, variants []diskVariant, delay
 	fill := diskload.Load{Span: drbdDiskMiB * mib, Size: mib, Depth: 4, Sequential: true, Requests: drbdDiskMiB}
 	for _, v := range variants {
 		g := l.newGuest(v, "load")
-		g.disks = []string{"/dev/mapper/" + v.name}
+		g.disks = []string{"/dev/mapper/" + cmp.Or(string(v.mode), v.name)}
 		if v == diskDRBD {
 			g.disks[0], g.backup = "/dev/drbd0", diskBackup
 		}

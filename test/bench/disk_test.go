@@ -15,7 +15,7 @@ func TestDiskSelection(t *testing.T) {
 		{"", "first-copy", "restart,release"}: "fast-copies.first-copy: restart release-restart, " +
 			"slow-copies.first-copy: restart release-restart",
 		{"memory,backlog", "", "migrate"}: "memory.programs: migrate, memory.noise: migrate",
-		{"drbd-fast", "flush", ""}:        "drbd-fast.flush: unprotected drbd restart",
+		{"drbd-fast", "flush", ""}:        "drbd-fast.flush: unprotected drbd restart release-restart",
 		{"", "", "drbd"}:                  "no part has any of the selected rows and variants",
 		{"fast", "seed", ""}:              "no part has any of the selected rows and variants",
 		{"fast", "", "quick"}:             `unknown variant "quick"; choose from ` + strings.Join(diskVariantNames, ", "),
