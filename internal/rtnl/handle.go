@@ -1,20 +1,25 @@
 package rtnl
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"sync"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/internal/sockets"
 )
 
 // Handle wraps netlink.Handle. It adds timeouts, retries interrupted queries, and lets tests inject failures.
 type Handle struct {
 	*netlink.Handle
-	requests map[int]*nl.SocketHandle // the socket for Execute
+	requests  *os.File   // the socket for Execute
+	executing sync.Mutex // keeps each answer with its request
 	// Try, if not nil, is called instead of each kernel call, which it may run or replace with an error.
 	Try func(call func() error) error
 }
@@ -29,14 +34,9 @@ func Open(others ...int) (*Handle, error) {
 	if err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
-	s, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_ROUTE)
-	if err != nil {
-		h.Close()
-		return nil, fmt.Errorf("netlink: %w", err)
-	}
-	all := &Handle{Handle: h, requests: map[int]*nl.SocketHandle{unix.NETLINK_ROUTE: {Socket: s}}}
-	tv := unix.NsecToTimeval(int64(Timeout))
-	if err := errors.Join(h.SetSocketTimeout(Timeout), s.SetSendTimeout(&tv), s.SetReceiveTimeout(&tv)); err != nil {
+	all := &Handle{Handle: h}
+	all.requests, err = openRequests()
+	if err := errors.Join(err, h.SetSocketTimeout(Timeout)); err != nil {
 		all.Close()
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
@@ -45,10 +45,7 @@ func Open(others ...int) (*Handle, error) {
 
 // Close closes the sockets. It may be called more than once.
 func (h *Handle) Close() {
-	for _, s := range h.requests {
-		s.Close()
-	}
-	h.requests = nil
+	h.requests.Close() // It may be nil.
 	h.Handle.Close()
 }
 
@@ -77,13 +74,45 @@ func queryFor[Q, T any](h *Handle, it Q, question func(Q) (T, error)) (T, error)
 	return query(h, func() (T, error) { return question(it) })
 }
 
-// Execute sends a request that the library has no method for.
+// Execute sends a request that the library has no method for. It must have the flag NLM_F_ACK.
 func (h *Handle) Execute(req *nl.NetlinkRequest) error {
-	req.Sockets = h.requests
 	return h.Do(func() error {
-		_, err := req.Execute(unix.NETLINK_ROUTE, 0)
-		return err
+		raw, err := h.requests.SyscallConn()
+		if err != nil {
+			return err
+		}
+		h.executing.Lock()
+		defer h.executing.Unlock()
+		return sockets.Control(raw, func(fd int) error { return exchange(fd, req.Serialize()) })
 	})
+}
+
+// openRequests opens a socket that receives only from the kernel. It is blocking, so Go's poller does not watch it, and
+// an answer wakes no thread.
+func openRequests() (*os.File, error) {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
+	if err != nil {
+		return nil, err
+	}
+	return os.NewFile(uintptr(fd), "netlink"), unix.Connect(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK})
+}
+
+// exchange sends a request, and returns the error in its acknowledgement. The kernel handles a request during the write,
+// so there is nothing to wait for. Each epoch has two requests, for which package netlink would allocate 128 KiB.
+func exchange(fd int, request []byte) error {
+	if _, err := unix.Write(fd, request); err != nil {
+		return err
+	}
+	var answer [unix.SizeofNlMsghdr + unix.SizeofNlMsgerr]byte // The kernel drops the rest.
+	for binary.NativeEndian.Uint16(answer[4:]) != unix.NLMSG_ERROR {
+		if _, _, err := unix.Recvfrom(fd, answer[:], unix.MSG_DONTWAIT); err != nil {
+			return err
+		}
+	}
+	if code := int32(binary.NativeEndian.Uint32(answer[unix.SizeofNlMsghdr:])); code != 0 {
+		return unix.Errno(-code)
+	}
+	return nil
 }
 
 // Queries. They are retried if the answer is incomplete or late.

@@ -12,7 +12,10 @@ import (
 	"testing/synctest"
 
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // TestAskedAgain checks that an interrupted or unanswered query is retried a limited number of times.
@@ -75,5 +78,40 @@ func TestNobodyElseLists(t *testing.T) {
 	}
 	if files < 200 {
 		t.Errorf("%d files were read: where are the others?", files)
+	}
+}
+
+func TestExecuteReturnsTheAnswerToItsOwnRequest(t *testing.T) {
+	h, err := Open()
+	check.Must(t, err)
+	defer h.Close()
+	ask := func(index int32, flags, padding int) error {
+		req, link := nl.NewNetlinkRequest(unix.RTM_GETLINK, flags), nl.NewIfInfomsg(unix.AF_UNSPEC)
+		link.Index = index
+		req.AddData(link)
+		req.AddRawData(make([]byte, padding))
+		return h.Execute(req)
+	}
+	const loopback, missing = 1, 1 << 30
+	for _, c := range []struct {
+		index          int32
+		flags, padding int
+		want           error
+	}{
+		{loopback, unix.NLM_F_ACK, 0, nil},
+		{missing, unix.NLM_F_ACK, 0, unix.ENODEV},
+		{loopback, 0, 0, unix.EAGAIN},
+		{loopback, unix.NLM_F_ACK, 64 << 20, unix.EMSGSIZE},
+		{loopback, unix.NLM_F_ACK, 0, nil},
+	} {
+		if err := ask(c.index, c.flags, c.padding); !errors.Is(err, c.want) {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+	if h.Close(); ask(loopback, unix.NLM_F_ACK, 0) == nil {
+		t.Error("a closed handle has sent a request")
+	}
+	if (&Handle{}).Execute(nil) == nil {
+		t.Error("a handle without a socket has sent a request")
 	}
 }
