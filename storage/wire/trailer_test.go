@@ -31,6 +31,7 @@ func TestEmptyFrameFollowsAwaitedFramesOnALossyLink(t *testing.T) {
 		sent, answer int
 	}{
 		"a clean link":    {},
+		"a late ack":      {info: unix.TCPInfo{Total_retrans: 1, Dsack_dups: 1}},
 		"a lossy link":    {info: lossyLink, sent: 2, answer: 3},
 		"incoming losses": {info: unix.TCPInfo{Rcv_ooopack: 1}, sent: 2, answer: 3},
 		"a seed":          {hello: Hello{Seed: true}, info: lossyLink},
@@ -104,11 +105,13 @@ func (c *scriptedWrites) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestLossyConnectionIsNotAskedAgain(t *testing.T) {
-	fakeCounters(t, unix.TCPInfo{})
-	conn := &scriptedWrites{}
-	if check.Must(t, (&trailer{wanted: true, lossy: true}).send(conn)); conn.writes != 1 {
-		t.Errorf("got %d empty frames, want 1", conn.writes)
+func TestEmptyFramesEndWhenNothingWasLostAfterAll(t *testing.T) {
+	conn, after := &scriptedWrites{}, trailer{wanted: true}
+	for _, info := range []unix.TCPInfo{lossyLink, {Total_retrans: 1, Dsack_dups: 1}} {
+		fakeCounters(t, info)
+		if check.Must(t, after.send(conn)); conn.writes != 1 {
+			t.Errorf("got %d empty frames, want 1", conn.writes)
+		}
 	}
 }
 
