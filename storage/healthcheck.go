@@ -67,6 +67,19 @@ func (d *Disks) check() error {
 	return d.broken
 }
 
+// Commits check the files once in checkInterval, after a burst of checkBurst.
+const checkInterval, checkBurst = 10 * time.Millisecond, 100
+
+// checkUnlessBusy is check for a commit. That takes three system calls for each disk, and costs more than the writes of a
+// small commit. It only finds damage that has already ruined the copy, so a short delay loses nothing more. A failover, a
+// flush and a seal always check.
+func (d *Disks) checkUnlessBusy() error {
+	if d.checks.Allow() {
+		return d.check()
+	}
+	return d.broken
+}
+
 // checkMetadata returns an error if the mark or the hello of an open replica has disappeared. Without the mark, a
 // replica would pass for a primary copy.
 func (d *Disks) checkMetadata() error {

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -81,4 +83,36 @@ func TestDeletedStagingOverlayKeepsTheOldCopy(t *testing.T) {
 	}
 	check.Must(t, f.Close())
 	f.wantAll(f.boot()[:mib], 'a')
+}
+
+func TestFrequentCommitsShareTheirChecks(t *testing.T) {
+	commit := func(d *Disks) error { d.Expect(1, 0); return d.Commit(1) }
+	for name, c := range map[string]struct {
+		commits int
+		pause   time.Duration
+		next    func(*Disks) error
+		want    error
+	}{
+		"within the burst":    {99, 0, commit, ErrBroken},
+		"within the interval": {100, 9 * time.Millisecond, commit, nil},
+		"after the interval":  {100, 10 * time.Millisecond, commit, ErrBroken},
+		"a failover":          {100, 0, func(d *Disks) error { return d.Freeze(2) }, ErrBroken},
+		"a flush":             {100, 0, func(d *Disks) error { _, err := d.Flush(); return err }, ErrBroken},
+		"a known failure":     {100, 0, func(d *Disks) error { d.Check(); return commit(d) }, ErrBroken},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d, err := CreateDisksIn(t.TempDir(), "a", []wire.Disk{{Target: "vda", Size: mib}}, nil)
+			check.Must(t, err)
+			defer synctest.Sleep(time.Minute) // The write-back ends.
+			defer d.Close()
+			for range c.commits {
+				check.Must(t, commit(d))
+			}
+			check.Must(t, os.Remove(d.Path(0)))
+			time.Sleep(c.pause)
+			if err := c.next(d); !errors.Is(err, c.want) {
+				t.Errorf("%s: got %v, want %v", name, err, c.want)
+			}
+		})
+	}
 }
