@@ -277,3 +277,17 @@ func (c *Client) Read(b []byte, offset uint64) error {
 	}
 	return nil
 }
+
+// heapRequest is larger than the writes of a Linux guest, which has at most 4 MiB in one.
+const heapRequest = 8 << 20
+
+// GrowHeap makes a QEMU that serves this client reuse the memory for its large buffers.
+//
+// A mirror job copies each write to a new buffer. glibc maps and unmaps every buffer that is as large as any that the
+// process has freed so far, and the page faults take most of QEMU's time for a large write (M_MMAP_THRESHOLD in
+// mallopt(3)). QEMU allocates the buffer of a read before it checks the range, so a read beyond the end of the disk frees a
+// larger one without any I/O.
+func (c *Client) GrowHeap() {
+	// The server refuses the request, and the next one reports a broken connection.
+	_ = c.ask(request{command: cmdRead, offset: c.size, length: heapRequest}, nil)
+}

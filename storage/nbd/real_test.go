@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/qmp"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -116,6 +118,12 @@ func execute(ctx context.Context, t *testing.T, q *qmp.Client, command string, a
 // is written there. It ends with ctx, which is for the whole test.
 func startQEMU(t *testing.T, source string) (ctx context.Context, q *qmp.Client) {
 	t.Helper()
+	ctx, q, _ = startQEMUProcess(t, source)
+	return ctx, q
+}
+
+func startQEMUProcess(t *testing.T, source string) (ctx context.Context, q *qmp.Client, pid int) {
+	t.Helper()
 	p, err := lab.Prepare(t.Context(), os.Stderr) // the first time it takes as long as the network does
 	if err != nil {
 		t.Fatal(err)
@@ -157,7 +165,7 @@ func startQEMU(t *testing.T, source string) (ctx context.Context, q *qmp.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ctx, qmp.New(s)
+	return ctx, qmp.New(s), c.Process.Pid
 }
 
 // TestRealChanges: a copy that QEMU did not mirror to for a while needs only what was written since a mark. What is
@@ -338,5 +346,38 @@ func TestRealBitmapsOfLargeDisks(t *testing.T) {
 		if want := []uint64{1 << 40, 512 << 10}; !slices.Equal(dirty, want) {
 			t.Errorf("bitmap %s: got the dirty range %v, want %v", mark, dirty, want)
 		}
+	}
+}
+
+func TestRealQEMUReusesLargeBuffers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a QEMU")
+	}
+	source := filepath.Join(t.TempDir(), "source")
+	check.Must(t, os.WriteFile(source, bytes.Repeat([]byte{1}, MaxWrite), 0o600))
+	ctx, q, pid := startQEMUProcess(t, source)
+	process, err := procfs.NewProc(pid)
+	check.Must(t, err)
+	const writes = 40
+	faults := func() uint {
+		before, err := process.Stat()
+		check.Must(t, err)
+		for range writes {
+			execute(ctx, t, q, "human-monitor-command", map[string]any{"command-line": `qemu-io guest "write -q 0 1M"`}, nil)
+		}
+		after, err := process.Stat()
+		check.Must(t, err)
+		return after.MinFlt - before.MinFlt
+	}
+	t.Logf("%d page faults at first", faults())
+
+	check.Must(t, mirror.ReadChanges(ctx, q, []mirror.Disk{{Name: "vda", Node: "vda"}}, "", func(conns []net.Conn) error {
+		c, err := OpenMapped(conns[0], "vda", "")
+		check.Must(t, err)
+		c.GrowHeap()
+		return c.Read(make([]byte, 512), 0)
+	}))
+	if got, pages := faults(), uint(writes*MaxWrite/os.Getpagesize()); got > pages/2 {
+		t.Errorf("got %d page faults for writes of %d pages", got, pages)
 	}
 }

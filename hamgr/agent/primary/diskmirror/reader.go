@@ -199,6 +199,7 @@ func (m *Mirror) read(bitmap string, open openExport, use func([]*reader) error)
 			if err != nil {
 				return fmt.Errorf("open the export of disk %s: %w", s.Volumes[i].Target, err)
 			}
+			client.GrowHeap()
 			disks = append(disks, &reader{export: client, stall: stall, mirror: m, disk: i, size: s.Volumes[i].Size})
 		}
 		defer m.reads.Close()
