@@ -31,7 +31,7 @@ import (
 var sections = []section{
 	sites,
 	overhead, sustained, largeGuest, failover, decision, uploadRecovery, hosts, idleGuests, density, scale, annexes, backups,
-	snapshots, idleDaemons, reprotect, plannedDrains, crowdedDrain, outages, diskSpeed, ownersJobs,
+	incrementals, snapshots, idleDaemons, reprotect, plannedDrains, crowdedDrain, outages, diskSpeed, ownersJobs,
 }
 
 func main() {
