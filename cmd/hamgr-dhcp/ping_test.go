@@ -33,11 +33,20 @@ func TestReplyToAPingCountsAfterTheDeadline(t *testing.T) {
 		if !s.answersPing(netip.MustParseAddr("127.0.0.2")) {
 			t.Error("an address that has answered counts as free")
 		}
+		if err := os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_broadcasts", []byte("0"), 0); err != nil {
+			return err
+		}
+		if s.answersPing(netip.MustParseAddr("127.255.255.255")) {
+			t.Error("the reply of another address counts")
+		}
 		if err := os.WriteFile("/proc/sys/net/ipv4/icmp_echo_ignore_all", []byte("1"), 0); err != nil {
 			return err
 		}
 		if s.answersPing(netip.MustParseAddr("127.0.0.2")) {
 			t.Error("a silent address counts as used")
+		}
+		if s.answersPing(netip.MustParseAddr("127.0.0.1")) {
+			t.Error("a request from the address counts as its reply")
 		}
 		return nil
 	}))

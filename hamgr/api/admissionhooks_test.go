@@ -45,6 +45,15 @@ func TestHookIsNoRiskForANetworkFunction(t *testing.T) {
 	}
 }
 
+func TestHostsAreNotAskedForHooksInRestartMode(t *testing.T) {
+	w := worldWithHooks(t, "h2")
+	a := &admission{Server: w.nodes["h2"].server, st: w.agreed}
+	a.p.Mode = core.ModeRestart
+	if err := a.findHooks(t.Context()); err != nil || a.ofHooks != nil {
+		t.Errorf("got %+v (%v), want no risk", a.ofHooks, err)
+	}
+}
+
 func TestHookNeedsConsentWhenAGuestLeavesRestartMode(t *testing.T) {
 	w := worldWithHooks(t, "h3")
 	_, err := w.protectWeb1(t.Context(), core.ModeRestart)

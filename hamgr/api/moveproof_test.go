@@ -125,3 +125,21 @@ func TestMoveWaitsForASlowTestStart(t *testing.T) {
 	check.Send(t, results, hosts.Refused(errors.New("a larger ROM")), "the end of the test start")
 	wantError(t, move(core.Harm{}), apiv1.CodeRefused, 1, "web1 stays on h1", "a larger ROM")
 }
+
+func TestRefusalCountsWhileItsRepetitionIsSlow(t *testing.T) {
+	w := testedWorld(t, core.Buffer, "h3")
+	w.nodes["h4"].agent.backup = errNoBridge
+	w.plan(t, apiv1.Work{Move: "web1"})
+
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	onTestStart(w, "h3", func() error {
+		giveUp()
+		<-t.Context().Done()
+		return nil
+	})
+	plans := []core.GuestPlan{{Domain: "web1", To: "h2", Backup: "h1"}}
+	if err := w.nodes["h1"].server.proveAfterHandovers(ctx, w.agreed, plans, true); err != nil || plans[0].NoReplica == "" {
+		t.Errorf("got %+v (%v), want a move without a next replica", plans[0], err)
+	}
+}

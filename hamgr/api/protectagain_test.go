@@ -1,6 +1,7 @@
 package api
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -72,6 +73,28 @@ func TestProtectAgainChangesOnlyWhatDiffers(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestRepeatedCopySharedKeepsTheConsentToNetworkDisks(t *testing.T) {
+	both, clock := []string{core.RiskBlockDevice, core.RiskClock}, []string{core.RiskClock}
+	for name, c := range map[string]struct {
+		copyShared   bool
+		accept, want []string
+	}{"with the flag": {true, clock, both}, "only the flag": {true, nil, both}, "without it": {false, clock, clock}} {
+		w := newWorld(t, "h1", "h1", "h2", "h3")
+		w.nodes["h2"].agent.domains["web1"] = running("web1")
+		order := core.Order{Domain: "web1", UUID: "u", Mode: core.Buffer, Shared: "vda (rbd)", CopyShared: true, Accept: both}
+		w.must(t, core.Command{Kind: core.Protect, Protection: &core.Protection{Order: order, Owner: core.Owner{Primary: "h2", Backup: "h3"}}})
+		w.must(t, core.Command{Kind: core.ShutDown, Domain: "web1", Generation: 1})
+		w.must(t, core.Command{Kind: core.Started, Domain: "web1", Generation: 2})
+		w.must(t, core.Command{Kind: core.Assign, Domain: "web1", Generation: 2, Backup: "h3"})
+
+		q := apiv1.ProtectRequest{Domain: "web1", CopyShared: c.copyShared, Accept: c.accept}
+		err := post(t, w.client("h1"), "/v1/protections", q, new(core.Protection))
+		if got := w.nodes["h1"].server.Cluster.State().Protections["web1"].Accept; err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q (%v), want %q", name, got, err, c.want)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/apiv1/problem"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -184,5 +185,13 @@ func TestBlockedOutput(t *testing.T) {
 		if all["h"] = o; listed && all.String() != "2 guests may be down (2 output blocked)" {
 			t.Errorf("%s: got the summary %q", name, all)
 		}
+	}
+}
+
+func TestRoutineStepHidesNoFailedStart(t *testing.T) {
+	s := outageCase{phase: core.Off, primary: "alive", backup: "alive"}.status()
+	s.Problems = []Problem{{Kind: problem.SingleCopy, Guest: "g", Routine: true}, {Kind: problem.StartFailed, Guest: "g", Cause: "no bridge"}}
+	if got := s.Outages("")["g"]; got.Why != "no bridge" {
+		t.Errorf("got %+v, want the failed start", got)
 	}
 }

@@ -26,6 +26,24 @@ func TestOnlyGuestsNeedALease(t *testing.T) {
 	wantEqual(t, "a network function", p.OutputNeedsLease(), false)
 }
 
+func TestWhatOutputWaitsFor(t *testing.T) {
+	for _, c := range []struct {
+		mode           Mode
+		phase          Phase
+		onLoss         LossPolicy
+		commits, lease bool
+	}{
+		{Buffer, Protected, "", true, false}, {Buffer, Syncing, "", false, false}, {Buffer, Solo, "", false, false},
+		{Buffer, Protected, OnLossRestart, true, false}, {Buffer, Solo, OnLossRestart, false, true},
+		{Checkpoint, Protected, "", false, true}, {Checkpoint, Syncing, "", false, true}, {Checkpoint, Solo, "", false, false},
+	} {
+		p := Protection{Order: Order{Mode: c.mode, OnLoss: c.onLoss}, Owner: Owner{Phase: c.phase}}
+		if p.OutputNeedsCommits() != c.commits || p.OutputNeedsLease() != c.lease {
+			t.Errorf("%+v: got commits %t and lease %t", c, p.OutputNeedsCommits(), p.OutputNeedsLease())
+		}
+	}
+}
+
 func TestHostThatRunsNothingRepeatsNoPackets(t *testing.T) {
 	p := Protection{Order: Order{Mode: Buffer}, Owner: Owner{Primary: "h1", Backup: "h2", Phase: Protected}}
 	want := describeOutcome(p, p, "h3")

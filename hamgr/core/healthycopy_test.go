@@ -184,6 +184,7 @@ func TestStartsNormally(t *testing.T) {
 		"a failover":           {func(p *Protection) { p.Phase = Recovering }, 0, false},
 		"it awaits a replica":  {func(*Protection) {}, startPatience - 1, true},
 		"that takes long":      {func(*Protection) {}, startPatience, false},
+		"it is syncing":        {func(p *Protection) { p.Phase = Syncing }, 0, false},
 		"it was never off":     {func(p *Protection) { p.WasOff = false }, 0, false},
 		"it has had a replica": {func(p *Protection) { p.OutputFenced = true }, 0, false},
 		"it has crashed":       {func(p *Protection) { p.Starts = 1 }, 0, false},
@@ -223,5 +224,17 @@ func TestMissingImageLastsWhileTheGuestIsOffOnItsHost(t *testing.T) {
 	s.Protections = map[string]Protection{"g": started}
 	if got := moved.MissingImage + started.MissingImage + back.MissingImage + report("/late").MissingImage; got != "" {
 		t.Errorf("got %q, want it forgotten after a move, a start and its return", got)
+	}
+}
+
+func TestAdviceForAMissingImageNamesTheBestCopy(t *testing.T) {
+	for want, spare := range map[string]Spare{
+		"restore a backup": {}, "but older settings": {Node: "h2", Complete: true}, "--lose-newer-writes": {Node: "h2"},
+	} {
+		var p Protection
+		p.Domain, p.Spare, p.Edited = "g", spare, true
+		if got := p.MissingImageAdvice(); !strings.Contains(got, want) {
+			t.Errorf("%+v: got %q, want %q", spare, got, want)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"crypto/tls"
 	"io"
 	"net"
 	"testing"
@@ -106,7 +107,8 @@ func TestConnectionYieldsWhileItsRoundTripIsLong(t *testing.T) {
 			t.Errorf("%s: got %s and yielded = %t, want %s and %t", step.name, got, yielded, step.want, step.yielded)
 		}
 	}
-	if pipe, _ := net.Pipe(); FollowRoundTrip(pipe, ms, time.Second) {
+	pipe, _ := net.Pipe()
+	if FollowRoundTrip(pipe, ms, time.Second) || FollowRoundTrip(Conn{Conn: tls.Client(pipe, nil)}, ms, time.Second) {
 		t.Error("a connection of another package has yielded")
 	}
 }
@@ -170,6 +172,39 @@ func TestOnlyADistantConnectionKeepsReopeningItsWindow(t *testing.T) {
 	}{{0, true}, {slowStartInterval - 1, false}, {slowStartInterval, true}} {
 		if got := distant.mayReopen(stunted, began.Add(step.after)); got != step.want {
 			t.Errorf("after %v: got %t, want %t", step.after, got, step.want)
+		}
+	}
+}
+
+func TestLossesReopenOnlyTheWindowOfAConnectionInAQueue(t *testing.T) {
+	const ms = time.Millisecond
+	tolerate(t, "reno")
+	conn, peer := bulkPair(t, nodes(t, 2), Checkpoint)
+	startWith(t, conn, "cubic")
+	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	check.Must(t, sockets.ControlConn(peer, func(fd int) error {
+		return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
+	}))
+	_, err := conn.Write([]byte("lost"))
+	check.Must(t, err)
+	check.Until(t, "the window has shrunk", func() bool { return isStunted(sockets.TCPInfo(conn)) })
+
+	for name, c := range map[string]struct {
+		state             *congestion
+		shortest, current time.Duration
+		reopens           bool
+	}{
+		"distant, in a queue":    {&congestion{yielded: 60 * ms}, 10 * ms, 60 * ms, true},
+		"distant, with BBR":      {&congestion{}, 10 * ms, 30 * ms, false},
+		"near, in a new queue":   {&congestion{near: true}, ms, 60 * ms, true},
+		"found near, in a queue": {&congestion{near: true, least: distantRoundTrip}, ms, 60 * ms, true},
+		"near, without a queue":  {&congestion{near: true}, ms, ms, false},
+	} {
+		startWith(t, conn, "reno") // Only a new slow start replaces it.
+		c.state.replaced = "cubic"
+		yielded := c.state.follow(conn, c.shortest, c.current)
+		if got := sockets.CongestionControl(conn); yielded != c.reopens || (got == "cubic") != c.reopens {
+			t.Errorf("%s: got %s and yielded = %t, want a slow start: %t", name, got, yielded, c.reopens)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -98,5 +99,21 @@ func TestReaderWithoutADescriptorKeepsItsDeadline(t *testing.T) {
 	})
 	if reads != 1 || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("got %v after %d reads, want one timeout", err, reads)
+	}
+}
+
+// brokenReader has lost its descriptor.
+type brokenReader struct{ recordedDeadline }
+
+func (*brokenReader) SyscallConn() (syscall.RawConn, error) { return nil, syscall.EINVAL }
+
+func TestReaderThatCannotBePolledIsNotSilent(t *testing.T) {
+	results := []error{os.ErrDeadlineExceeded, syscall.EINVAL}
+	err := ReadUntil(&brokenReader{}, time.Now(), func() (_ bool, err error) {
+		err, results = results[0], results[1:]
+		return false, err
+	})
+	if !errors.Is(err, syscall.EINVAL) {
+		t.Errorf("got %v, want the error of the next read", err)
 	}
 }

@@ -2,10 +2,13 @@ package sockets
 
 import (
 	"net"
+	"os"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestOnlyAnOpenTCPConnectionHasCounters(t *testing.T) {
@@ -41,5 +44,18 @@ func TestOnlyAnOpenTCPConnectionHasCounters(t *testing.T) {
 		if got := TCPInfo(conn); got != (unix.TCPInfo{}) || ShortestRoundTrip(conn) != 0 || CongestionControl(conn) != "" {
 			t.Errorf("%s: got %+v, want zeroes", name, got)
 		}
+	}
+}
+
+func TestUnconnectedSocketHasNoRoundTrip(t *testing.T) {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	check.Must(t, err)
+	file := os.NewFile(uintptr(fd), "socket")
+	defer file.Close()
+	conn, err := net.FileConn(file)
+	check.Must(t, err)
+	defer conn.Close()
+	if got := ShortestRoundTrip(conn); got != 0 {
+		t.Errorf("got %v, want 0", got)
 	}
 }

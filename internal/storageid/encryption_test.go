@@ -1,6 +1,7 @@
 package storageid
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -154,5 +155,24 @@ func TestEncryptionOfZFS(t *testing.T) {
 	}
 	if _, err := encryptionOfZvol("zd32"); err == nil || !strings.Contains(err.Error(), "has no link") {
 		t.Errorf("got %v for a volume without a link", err)
+	}
+}
+
+// Like Btrfs, the tmpfs has an anonymous device number.
+func TestStorageBelowAnAnonymousDevice(t *testing.T) {
+	t.Cleanup(func() { mounts = ReadMounts })
+	for name, c := range map[string]struct {
+		table     []*mountinfo.Info
+		err, want error
+	}{
+		"the mounts are unknown":  {nil, os.ErrPermission, os.ErrPermission},
+		"its device is missing":   {[]*mountinfo.Info{{Mountpoint: "/", FSType: "btrfs", Source: "/dev/inactive/volume"}}, nil, os.ErrNotExist},
+		"it is its own source":    {[]*mountinfo.Info{{Mountpoint: "/", FSType: "btrfs", Source: "/dev/shm"}}, nil, nil},
+		"its source is no device": {[]*mountinfo.Info{{Mountpoint: "/", FSType: "nfs", Source: "nas:/images"}}, nil, nil},
+	} {
+		mounts = func() ([]*mountinfo.Info, error) { return c.table, c.err }
+		if got, err := EncryptionOf(t.Context(), "/dev/shm"); got != Unencrypted || !errors.Is(err, c.want) {
+			t.Errorf("%s: got %d (%v), want %v", name, got, err, c.want)
+		}
 	}
 }

@@ -105,3 +105,29 @@ func TestOnlyAPersonAtATerminalIsAsked(t *testing.T) {
 		}
 	}
 }
+
+func TestHarmNeedsYesOrAnAnswer(t *testing.T) {
+	person, tty, err := pty.Open()
+	check.Must(t, err)
+	defer person.Close()
+	defer tty.Close()
+	_, err = io.WriteString(person, "y\ny\n")
+	check.Must(t, err)
+	for name, c := range map[string]struct {
+		errOut        io.Writer
+		yes, proceeds bool
+	}{
+		"a person agrees":          {tty, false, true},
+		"nobody sees the question": {io.Discard, false, false},
+		"--yes":                    {io.Discard, true, true},
+	} {
+		cmd := &cobra.Command{}
+		cmd.Flags().Bool("yes", c.yes, "")
+		cmd.SetContext(t.Context())
+		cmd.SetIn(tty)
+		cmd.SetErr(c.errOut)
+		if err := ConfirmOrYes(cmd, "pass --yes", "It is rebooted."); (err == nil) != c.proceeds {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}

@@ -79,3 +79,18 @@ func TestOrdinaryStartIsRoutine(t *testing.T) {
 		}
 	}
 }
+
+func TestStartIsNoRoutineIfItCannotProceed(t *testing.T) {
+	var p core.Protection
+	p.Domain, p.Primary, p.Phase, p.Since, p.WasOff = "web1", "h1", core.Solo, time.Unix(1, 0), true
+	for name, f := range map[string]Facts{
+		"it takes long":    {Now: p.Since.Add(time.Hour)},
+		"no leader":        {Now: p.Since, NoLeader: "no quorum"},
+		"its host is down": {Now: p.Since, Down: map[string]string{"h1": "unreachable"}},
+	} {
+		list := OfCluster(core.State{Protections: map[string]core.Protection{"web1": p}}, f)
+		if got := list[len(list)-1]; got.Kind != Solo || got.Routine {
+			t.Errorf("%s: got %+v, want a guest that is solo", name, list)
+		}
+	}
+}

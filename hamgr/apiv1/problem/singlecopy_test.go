@@ -74,7 +74,8 @@ func TestSingleCopyNamesNoCopyThatIsNotUnderWay(t *testing.T) {
 func TestUnusableDisksOfAGuestThatIsOff(t *testing.T) {
 	type site struct {
 		core.Protection
-		host core.Node
+		host  core.Node
+		parts []core.PartRecord
 		Facts
 	}
 	now := time.Now()
@@ -117,6 +118,15 @@ func TestUnusableDisksOfAGuestThatIsOff(t *testing.T) {
 			[]func(*site){func(x *site) { x.Edited = true }}, "web1 is off, and its latest settings are only on h1: its replica " +
 				"on h2 lacks an edit of its definition, UEFI variables or TPM state; if this persists, run hamgr explain web1",
 		},
+		"an edit is the lesser problem": {
+			[]func(*site){func(x *site) { x.Edited, x.Spare = true, core.Spare{} }},
+			"web1 is off, and would not survive a failure of h1: no other host has its disks; if this persists, run hamgr explain web1",
+		},
+		"its storage has failed": {
+			[]func(*site){func(x *site) {
+				x.parts = []core.PartRecord{{Part: core.Part{Kind: core.StoragePart, Name: "/srv", Health: core.HealthFailed, Guests: []string{"web1"}}}}
+			}}, onlyReplica + "the storage /srv on h1 has failed; if this persists, run hamgr explain web1",
+		},
 		"a clean shutdown": {[]func(*site){stopping}, "routine: web1 has shut down: its last writes are being sent to h2"},
 		"nobody sends its last writes": {
 			[]func(*site){stopping, dead},
@@ -133,7 +143,7 @@ func TestUnusableDisksOfAGuestThatIsOff(t *testing.T) {
 			edit(&x)
 		}
 		got := ""
-		s := core.State{Nodes: map[string]core.Node{"h1": x.host, "h2": {Name: "h2"}}}
+		s := core.State{Nodes: map[string]core.Node{"h1": x.host, "h2": {Name: "h2"}}, Parts: map[string][]core.PartRecord{"h1": x.parts}}
 		for _, p := range withSingleCopy(nil, s, x.Protection, x.Facts) {
 			if got = p.String(); p.Routine && p.Advisory && !p.Degrades {
 				got = "routine: " + got

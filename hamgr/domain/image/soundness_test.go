@@ -14,6 +14,7 @@ import (
 	"uuid"
 
 	"golang.org/x/sys/unix"
+	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -561,4 +562,25 @@ func TestRunningGuestCountsAsAUserOfItsImage(t *testing.T) {
 	must(t, g.domain.Create())
 	wantError(t, checkNoQEMU(t.Context(), g.h, g.uuid), ErrImageInUse.Error())
 	must(t, checkNoQEMU(t.Context(), g.h, uuid.New().String()))
+}
+
+func TestStandInAndTrialCountAsTheGuest(t *testing.T) {
+	g := leftFile(t)
+	for _, name := range []string{virt.StandInName(g.uuid), virt.TrialName(g.uuid)} {
+		must(t, g.h.WithConnection(t.Context(), "start a copy", func(c *libvirt.Connect) error {
+			d, err := c.DomainCreateXML("<domain type='test'><name>"+name+"</name><memory>1024</memory>"+
+				"<os><type>hvm</type></os><devices>"+fileDisk("vda", g.path)+"</devices></domain>", 0)
+			if err != nil {
+				return err
+			}
+			return d.Free()
+		}))
+		if err := checkNoQEMU(t.Context(), g.h, g.uuid); !errors.Is(err, ErrImageInUse) {
+			t.Errorf("%s: got %v, want %v", name, err, ErrImageInUse)
+		}
+		if used, err := usedByOthers(t.Context(), g.h, g.uuid, g.path); used || err != nil {
+			t.Errorf("%s: got another user: %t (%v), want none", name, used, err)
+		}
+		must(t, g.h.Destroy(t.Context(), name))
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/domain/hooks"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
 
@@ -59,5 +60,21 @@ func TestUnreadableSettingsMayLockDisks(t *testing.T) {
 	domain := domainFromXML(t, "<devices><disk type='file'><source file='/a.raw'/><target dev='vda'/></disk></devices>")
 	if got := lockRisk(dir, virt.Info{Domain: domain}); !strings.Contains(got.String(), "cannot tell") {
 		t.Errorf("got %q, want an unknown risk", got)
+	}
+}
+
+func TestOnlyReadableHooksAreCompared(t *testing.T) {
+	usual := hooks.Dir
+	hooks.Dir = t.TempDir()
+	t.Cleanup(func() { hooks.Dir = usual })
+	must(t, os.Symlink("qemu.d", filepath.Join(hooks.Dir, "qemu.d")))
+	path, seen := filepath.Join(hooks.Dir, "qemu"), map[string]bool{}
+	for _, script := range []string{"exit 0", "exit 1"} {
+		must(t, os.WriteFile(path, []byte(script), 0o755))
+		got := hookFingerprints()
+		if len(got) != 1 || got["hook "+path] == "" || seen[got["hook "+path]] {
+			t.Errorf("%s: got %v, want only a new fingerprint for %s", script, got, path)
+		}
+		seen[got["hook "+path]] = true
 	}
 }

@@ -1,10 +1,12 @@
 package virt
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/internal/safetext"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestAgentReplyCausesOnlyShortErrors(t *testing.T) {
@@ -19,6 +21,18 @@ func TestAgentReplyCausesOnlyShortErrors(t *testing.T) {
 	} {
 		if _, err := parseAgentReply[int64](reply); err == nil || len(err.Error()) > 2*safetext.MaxForeign {
 			t.Errorf("%s: got %.700v, want a short error", name, err)
+		}
+	}
+}
+
+// libvirt's test driver has no guest agents.
+func TestGuestIsNotFrozenWithoutAnAnswer(t *testing.T) {
+	h, err := Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer h.Close()
+	for _, ask := range []func(context.Context, string) (bool, error){h.Frozen, h.PollFrozen} {
+		if frozen, err := ask(t.Context(), "test"); frozen || err == nil {
+			t.Errorf("got %t and %v, want only an error", frozen, err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -84,4 +85,11 @@ func TestOnlyARunningGuestHasXMLForHooks(t *testing.T) {
 		t.Errorf("got %v for a guest that is off, want %v", err, ErrNoDomain)
 	}
 	check.Must(t, h.WithDomain(t.Context(), "hooked", "undefine", (*libvirt.Domain).Undefine))
+}
+
+// Hooks search for this text.
+func TestMarkOfATestCopy(t *testing.T) {
+	if got, want := guestxml.Text(TestMark("web1")), `<test xmlns="urn:hamgr:test:1" state="waiting" guest="web1"/>`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }

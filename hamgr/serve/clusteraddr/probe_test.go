@@ -37,18 +37,18 @@ func TestOnlyATimeoutMeansThatAnAddressIsFree(t *testing.T) {
 	}
 }
 
-// claimingConn delivers one frame, and then nothing.
+// claimingConn delivers its frames, and then nothing.
 type claimingConn struct {
 	failingConn
-	frame []byte
+	frames [][]byte
 }
 
 func (c *claimingConn) ReadFrom(b []byte) (int, net.Addr, error) {
-	if c.frame == nil {
+	if len(c.frames) == 0 {
 		return c.failingConn.ReadFrom(b)
 	}
-	n := copy(b, c.frame)
-	c.frame = nil
+	n := copy(b, c.frames[0])
+	c.frames = c.frames[1:]
 	return n, nil, nil
 }
 
@@ -61,7 +61,9 @@ func TestOnlyAnotherHostCanOwnTheAddress(t *testing.T) {
 	}{{addr, false, sender.String()}, {addr, true, ""}, {addr.Next(), false, ""}} {
 		frame, err := ethernet.ARPRequest(sender, c.claimed, addr)
 		check.Must(t, err)
-		conn := &claimingConn{failingConn{readErr: os.ErrDeadlineExceeded}, frame}
+		unrelated, err := ethernet.ARPRequest(sender, addr.Prev(), addr)
+		check.Must(t, err)
+		conn := &claimingConn{failingConn{readErr: os.ErrDeadlineExceeded}, [][]byte{unrelated, frame}}
 		owner, err := probe(t.Context(), conn, net.HardwareAddr{2, 0, 0, 0, 0, 1}, addr, func(net.HardwareAddr) bool { return c.own })
 		if owner != c.want || err != nil {
 			t.Errorf("%+v: got %q and %v", c, owner, err)
@@ -92,5 +94,21 @@ func TestCancelledProbeReadsNoFurther(t *testing.T) {
 	_, err := probe(ctx, conn, net.HardwareAddr{2, 0, 0, 0, 0, 1}, netip.MustParseAddr("192.0.2.1"), nil)
 	if conn.reads != 1 || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %d reads and %v, want one and a cancellation", conn.reads, err)
+	}
+}
+
+// unpluggedConn fails all writes.
+type unpluggedConn struct{ failingConn }
+
+func (unpluggedConn) WriteTo([]byte, net.Addr) (int, error) { return 0, unix.ENETDOWN }
+
+func TestUnsentProbeProvesNothing(t *testing.T) {
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	conn := unpluggedConn{failingConn{readErr: os.ErrDeadlineExceeded}}
+	for ctx, want := range map[context.Context]error{t.Context(): unix.ENETDOWN, ended: context.Canceled} {
+		if _, err := probe(ctx, conn, net.HardwareAddr{2, 0, 0, 0, 0, 1}, netip.MustParseAddr("192.0.2.1"), nil); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }

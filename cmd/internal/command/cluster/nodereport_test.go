@@ -28,3 +28,10 @@ func TestRecoveredHostThatIsStillDown(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestReportSaysWhyAHostIsNotDrained(t *testing.T) {
+	got := describeEventResult(apiv1.HostEventResult{Hostname: "h2", Done: apiv1.EventNoted, Why: "its guests are not moved"})
+	if want := "h2: alarm receivers are notified; its guests are not moved"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

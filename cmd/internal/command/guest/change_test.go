@@ -1,12 +1,15 @@
 package guest
 
 import (
+	"io"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
@@ -63,6 +66,19 @@ func TestRepeatedCopySharedKeepsTheConsentToNetworkDisks(t *testing.T) {
 		if !slices.Contains(n.Asked, "PATCH /v1/protections/web1 "+body) {
 			t.Errorf("%s: got the requests %v, want a PATCH with %s", args, n.Asked, body)
 		}
+	}
+}
+
+func TestConsentIsNotReplacedWhileItIsUnknown(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeRefused, "", "no answer")}
+	a := &app{&command.App{Out: io.Discard, ErrOut: io.Discard, URL: n.URL}}
+	cmd := a.protect()
+	cmd.SetContext(t.Context())
+	check.Must(t, cmd.Flags().Set("accept", core.RiskClock))
+	q := apiv1.ProtectRequest{Domain: "web1", CopyShared: true, Accept: []string{core.RiskClock}}
+	if err := a.changeOptions(cmd, q, waitOptions{}, nil); err == nil || n.Count("PATCH") > 0 {
+		t.Errorf("got %v after %q, want an error and no change", err, n.Asked)
 	}
 }
 

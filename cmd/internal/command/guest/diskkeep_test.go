@@ -1,10 +1,16 @@
 package guest
 
 import (
+	"context"
+	"io"
 	"strings"
 	"testing"
 
+	"github.com/creack/pty"
+
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/commandtest"
 )
 
@@ -32,5 +38,26 @@ func TestKeepPowersOffARunningCopyOnlyWithYes(t *testing.T) {
 		if (n.Count("POST") > 0) != c.sent || (code == 0) != c.sent {
 			t.Errorf("%+v: got exit code %d and %q after %q", c, code, errOut, n.Asked)
 		}
+	}
+}
+
+func TestKeepAsksAPersonEvenWithoutAReboot(t *testing.T) {
+	person, tty, err := pty.Open()
+	check.Must(t, err)
+	defer person.Close()
+	defer tty.Close()
+	_, err = io.WriteString(person, "n\n")
+	check.Must(t, err)
+	n := commandtest.New(t, func(ctx context.Context, args []string, out, _ io.Writer) int {
+		a := &command.App{Out: out, ErrOut: tty}
+		root := a.Root(AllCommands)
+		root.SetIn(tty)
+		return a.Run(ctx, root, args)
+	})
+	s := commandtest.ThreeHosts(core.Solo, "h1", "")
+	s.Protections[0].Diverged = []string{"h2"}
+	n.Answers["GET /v1/status"] = []any{s}
+	if code, _, _ := n.Hamgr(t, "disks", "web1", "--keep", "h1"); code != 1 || n.Count("POST") > 0 {
+		t.Errorf("got exit code %d after %q, want a cancellation", code, n.Asked)
 	}
 }

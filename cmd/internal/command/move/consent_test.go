@@ -82,6 +82,8 @@ func TestRequestsCarryTheAcceptedHarm(t *testing.T) {
 		{"drain h1 --until-restart --yes", failedPlan, nil, "cannot predict"},
 		{"drain h1 --until-restart --only-allowed", rebootPlan, sync, ""},
 		{"drain h1 --until-restart --allow-no-replica web1", harmlessPlan, noReplica, ""},
+		{"drain h1 --until-restart --yes --allow-no-replica web1", harmlessPlan, noReplica, ""},
+		{"drain h1 --until-restart --yes --only-allowed", rebootPlan, sync, ""},
 		{"move web1", harmlessPlan, sync, "web1 will move to h2"},
 		{"move web1 --yes", rebootPlan, reboot, ""},
 		{"move web1 --allow-reboot", rebootPlan, reboot, ""},
@@ -111,7 +113,7 @@ func TestRequestsCarryTheAcceptedHarm(t *testing.T) {
 }
 
 // declineOnATerminal runs a command line, answers any question with "no", and returns what the terminal shows.
-func declineOnATerminal(t *testing.T, line string, plan any) (code int, shown string) {
+func declineOnATerminal(t *testing.T, line string, plan any, edits ...func(*commandtest.Node)) (code int, shown string) {
 	person, tty, err := pty.Open()
 	check.Must(t, err)
 	defer person.Close()
@@ -122,6 +124,9 @@ func declineOnATerminal(t *testing.T, line string, plan any) (code int, shown st
 		return a.Run(ctx, root, args)
 	})
 	answerWork(n, plan)
+	for _, edit := range edits {
+		edit(n)
+	}
 	screen := make(chan string)
 	go func() {
 		text, _ := io.ReadAll(person) // It fails when tty is closed.
@@ -145,6 +150,7 @@ func TestQuestionsOnATerminal(t *testing.T) {
 		question string
 	}{
 		{"drain h1", harmlessPlan, ""},
+		{"drain", harmlessPlan, "All protected guests and replicas will be moved off h1."},
 		{"drain h1", noReplicaPlan, "web1 will have no replica."},
 		{"drain h1", failedPlan, ""},
 		{"drain h1", rebootPlan, "web1 will be rebooted."},
@@ -164,6 +170,21 @@ func TestQuestionsOnATerminal(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestImmediateFailoverAsksBeforeWorkIsLost(t *testing.T) {
+	code, shown := declineOnATerminal(t, "failover web1 --now", harmlessPlan, func(n *commandtest.Node) {
+		n.Answers["GET /v1/status"] = []any{commandtest.ThreeHosts(core.Protected, "h1", "h2")}
+	})
+	if code == 0 || !strings.Contains(shown, "web1 will lose all work done since its last checkpoint. Continue?") {
+		t.Errorf("got exit code %d and %q, want a question", code, shown)
+	}
+}
+
+func TestDryRunOfAShutdownShowsTheConsent(t *testing.T) {
+	n := newNode(t)
+	answerWork(n, rebootPlan)
+	n.Want(t, 0, `"consent"`, "", "drain", "h1", "--until-restart", "--yes", "--dry-run", "-o", "json")
 }
 
 func TestAllowFlagsAreCheckedAndPlanned(t *testing.T) {
@@ -298,6 +319,9 @@ func TestReplicaLeavesItsPoolOnlyWithConsent(t *testing.T) {
 		requested := n.Count("POST") > n.Count("POST /v1/plan")
 		if requested != proceeds || (code == 0) != proceeds || !strings.Contains(out+errOut, "the pool vault is missing") {
 			t.Errorf("%s: got exit code %d after the requests %q, and %s%s", line, code, n.Asked, out, errOut)
+		}
+		if strings.Contains(errOut, "provide that pool on the new backup host") == proceeds {
+			t.Errorf("%s: got %q, want advice about the pool only with a refusal", line, errOut)
 		}
 	}
 }

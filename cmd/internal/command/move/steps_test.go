@@ -142,3 +142,13 @@ func TestVisitLeavesAStoppedGuestOff(t *testing.T) {
 		t.Errorf("got the requests %q, want none that starts the guest", n.Asked)
 	}
 }
+
+func TestStartGuestReportsARefusal(t *testing.T) {
+	const start = "POST /v1/protections/web1/failover"
+	n := newNode(t)
+	answerWork(n, nil)
+	n.Answers["GET /v1/health"] = []any{apiv1.Health{Settled: true}}
+	n.Answers[start] = append(n.Answers[start], apiv1.Failure(apiv1.CodeRefused, "", "h1 is drained"))
+	check.Must(t, stepsAt(n, io.Discard).StartGuest(t.Context(), "web1", check.Patience))
+	wantFailure(t, stepsAt(n, io.Discard).StartGuest(t.Context(), "web1", check.Patience), "h1 is drained")
+}

@@ -214,3 +214,12 @@ func TestOverviewSaysWhyOutputIsBlocked(t *testing.T) {
 		}
 	}
 }
+
+func TestDetailsOfAGuestThatIsOffOnADeadHost(t *testing.T) {
+	s, add := outage()
+	p := add("c", "h2", core.Off)
+	var got strings.Builder
+	if showDetails(&got, *p, *s, false); !strings.Contains(got.String(), "if h2 stays down") {
+		t.Errorf("got\n%s\nwant advice for the dead host", &got)
+	}
+}
