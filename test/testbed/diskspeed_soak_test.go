@@ -284,13 +284,21 @@ func TestBusyGuestsShareAHardDisk(t *testing.T) {
 // One guest writes far faster than the backup host's disk, while g1 commits ten small transactions a second.
 func TestBulkWriterDoesNotSilenceItsNeighbour(t *testing.T) {
 	l := newLoadedLab(t)
-	l.start(loadImage)
-	tell(t, l.Bed, "h1", "protect", "g1", "--mode", "buffer", "--backup", "h2")
-	before := protectedNow(t, l.Bed)
-	neighbour := l.addGuests(1)[0]
 	const bandwidth = 15e6
 	l.slowDown("h2", volume.Speed{Seek: 4 * time.Millisecond, Bandwidth: bandwidth, Parallel: 1, ReadsFirst: true})
 	defer l.slowDown("h2", volume.Speed{})
+	protectEmpty := func(name string, number byte, mode string) *diskload.Client {
+		image := filepath.Join(filepath.Dir(loadImage), name+".raw")
+		onHost(t, l.Bed, "h1", fmt.Sprintf("mkdir -p %s && truncate -s %d %s", filepath.Dir(image), l.span, image))
+		g, err := l.StartLoadGuest(t.Context(), "h1", diskload.Guest{Name: name, Number: number, Disks: []string{image}})
+		must(t, err)
+		t.Cleanup(func() { g.Close() })
+		tell(t, l.Bed, "h1", "protect", name, "--mode", mode, "--backup", "h2")
+		return g
+	}
+	l.guest = protectEmpty("g1", 150, "buffer")
+	before := protectedNow(t, l.Bed)
+	neighbour := protectEmpty("g2", 151, "restart")
 
 	const duration = 35 * time.Second
 	restore := neighbour.Start(t.Context(), diskload.Load{Span: l.span, Size: 1 << 20, Sequential: true, Depth: 4, Rate: 40})
