@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/storageid"
 )
@@ -23,7 +24,13 @@ func CheckResponding(ctx context.Context, h *virt.Host, d *libvirtxml.Domain) er
 }
 
 func checkResponding(ctx context.Context, d *libvirtxml.Domain, touch func(path string)) error {
-	for _, source := range sourcesOf(d) {
+	sources := sourcesOf(d)
+	for _, disk := range guestxml.Devices(d).Disks {
+		if disk.Mirror != nil && disk.Mirror.Source != nil { // the destination of a block copy
+			sources = append(sources, disk.Mirror.Source)
+		}
+	}
+	for _, source := range sources {
 		path := SourceName(source)
 		if !filepath.IsAbs(path) {
 			continue

@@ -33,6 +33,18 @@ func TestStalledCDIsFoundBeforeQEMUExaminesIt(t *testing.T) {
 	})
 }
 
+func TestDestinationOfACopyIsAskedToo(t *testing.T) {
+	d := domainFromXML(t, `<devices>
+		<disk type='file'><source file='/missing/old'/><mirror type='file' job='copy'><source file='/missing/new'/></mirror></disk>
+		<disk type='file'><source file='/missing/other'/><mirror job='copy'/></disk>
+	</devices>`)
+	var asked []string
+	check.Must(t, checkResponding(t.Context(), d, func(path string) { asked = append(asked, path) }))
+	if want := []string{"/missing/old", "/missing/other", "/missing/new"}; !slices.Equal(asked, want) {
+		t.Errorf("got %q, want %q", asked, want)
+	}
+}
+
 func TestFileSystemOfEachImageIsAsked(t *testing.T) {
 	withInterceptor(t, func(calls *interceptor) {
 		h, dir := moveHost(t), t.TempDir()
