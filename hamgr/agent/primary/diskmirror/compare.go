@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
 	"github.com/hamgr/hamgr/internal/buffers"
@@ -92,6 +93,12 @@ func (r *reader) sums(first, count uint64) (wait func() ([]wire.Sum, error), err
 	blocks, err := r.Blocks(offset, min(count*wire.SumBlock, r.size-offset), wire.SumBlock)
 	if err != nil {
 		return nil, err
+	}
+	// Only a new read completes the earlier ones, and these collect the guest's writes until then.
+	if !slices.ContainsFunc(blocks, func(b nbd.Block) bool { return b.HasData }) {
+		if err := r.mirror.reads.Wait(); err != nil {
+			return nil, err
+		}
 	}
 	h := hasher{r.size, r.Read, func(read func() error) error { return r.mirror.startRead(read, nil) }}
 	return h.sums(first, count, runs(count, inflight.RequestSize/wire.SumBlock, func(i uint64) bool { return blocks[i].HasData }))

@@ -49,6 +49,18 @@ func TestEmptyBlocksAreNotRead(t *testing.T) {
 	}
 }
 
+func TestEmptyRangeCompletesEarlierReads(t *testing.T) {
+	for _, hasData := range []bool{false, true} {
+		r := reader{export: filledExport{blocks: []nbd.Block{{HasData: hasData}}}, size: block, mirror: &Mirror{}}
+		r.stall = time.NewTimer(time.Hour)
+		check.Must(t, r.mirror.reads.Go(func() error { return nil }, func() error { return errClosed }))
+		if _, err := r.sums(0, 1); errors.Is(err, errClosed) == hasData {
+			t.Errorf("with data %t: got %v, want the earlier read's error only without data", hasData, err)
+		}
+		r.mirror.reads.Close()
+	}
+}
+
 // socketPair returns a connection with buffers, as a resync sends requests before it reads the earlier answers.
 func socketPair(t *testing.T) (ours, theirs net.Conn) {
 	t.Helper()

@@ -69,7 +69,10 @@ func afterMerge(
 func (d verifiedDisk) NextData(first uint64) (start, end uint64, err error) {
 	defer time.AfterFunc(verifyStepTimeout, d.stalled).Stop()
 	start, end, err = d.read.NextData(first*wire.SumBlock, first*wire.SumBlock+nbd.SearchAhead)
-	return start / wire.SumBlock, end / wire.SumBlock, err
+	if err != nil {
+		return 0, 0, fmt.Errorf("find the used blocks: %w", err)
+	}
+	return start / wire.SumBlock, end / wire.SumBlock, nil
 }
 
 func (d verifiedDisk) NextReplicaData(ctx context.Context, first uint64) (start, end uint64, err error) {
