@@ -55,7 +55,7 @@ func unlessRenamed(err, alreadyProtected error) error {
 
 // changeOptions applies the options that were given on the command line, if there are any.
 func (a *app) changeOptions(cmd *cobra.Command, q apiv1.ProtectRequest, o waitOptions, alreadyProtected error) error {
-	if q.CopyShared && len(q.Accept) > 0 {
+	if q.CopyShared && cmd.Flags().Changed("accept") {
 		now, err := a.GuestStatus(cmd.Context(), q.Domain)
 		if err != nil {
 			return unlessRenamed(err, alreadyProtected)

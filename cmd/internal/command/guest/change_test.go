@@ -57,7 +57,7 @@ func TestRepeatedCopySharedKeepsTheConsentToNetworkDisks(t *testing.T) {
 	for args, body := range map[string]string{
 		"--copy-shared --accept clock": `{"accept":["clock","block-device"]}`,
 		"--accept clock":               `{"accept":["clock"]}`,
-		"--copy-shared --accept=":      `{"accept":[]}`,
+		"--copy-shared --accept=":      `{"accept":["block-device"]}`,
 	} {
 		n := newNode(t)
 		n.Answers["POST /v1/protections"] = []any{apiv1.Failure("already-protected", "do that", "web1 is already protected")}
