@@ -53,6 +53,10 @@ func (p *partial) follow(verified time.Time) {
 
 	switch {
 	case p.parent == nil:
+		// The backup host drops the bitmaps that have been read first. Otherwise it would drop that of another directory.
+		if slices.Contains(p.from.EarlierBitmaps, previous.Bitmap) {
+			_, _ = p.from.Read(apiv1.SnapshotRead{Sums: 1, Since: previous.Bitmap})
+		}
 	case wasWrong:
 		p.ReadAll = "the bitmap of changed blocks was wrong"
 	case p.Consistency == apiv1.WasOff:

@@ -95,6 +95,25 @@ func TestOnlyWrittenBlocksAreRead(t *testing.T) {
 	wantRestored(t, g.backUp(from, MaxChain), g.disks[0])
 }
 
+func TestFullBackupGivesUpThePreviousBitmap(t *testing.T) {
+	g, previous := newTracker(t), ""
+	for range 2 {
+		from, used := g.source(), ""
+		read := from.Read
+		from.Read = func(q apiv1.SnapshotRead) ([]byte, error) {
+			if q.Sums == 1 && !q.Allocation {
+				used += "since " + q.Since
+			}
+			return read(q)
+		}
+		b := g.backUp(from, 1)
+		if b.Since != "" || used != previous {
+			t.Errorf("got a backup since %q with the requests %q, want a full one with %q", b.Since, used, previous)
+		}
+		previous = "since " + b.Bitmap
+	}
+}
+
 func TestAllBlocksAreComparedWithoutTheBitmap(t *testing.T) {
 	for reason, change := range map[string]func(*Source){
 		"has not tracked the writes since web 1-": func(s *Source) { s.EarlierBitmaps = []string{"another"} },

@@ -36,8 +36,9 @@ type backupResult struct {
 	Warnings  []string `json:"warnings,omitempty"`
 	Pruned    []string `json:"pruned,omitempty"` // the directories that were removed
 
-	isWindows  bool // the guest runs Windows
-	lacksAlarm bool // the cluster is known not to have the alarm that Mismatch would need
+	isWindows  bool   // the guest runs Windows
+	alarm      string // the cause of the guest's mismatch alarm, if that is known to be raised
+	lacksAlarm bool   // the cluster is known not to have the alarm that Mismatch would need
 }
 
 // createAndPrune backs up one guest and reports the result. If only a later step fails, it returns both values.
@@ -48,9 +49,13 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 		_ = j.report(cmd, "", err)
 		return nil, err
 	}
-	if r.Mismatch != (archive.Mismatch{}) { // The older backups may have the only good data.
+	switch { // After a mismatch, the older backups may have the only good data.
+	case r.Mismatch != archive.Mismatch{}:
 		err = j.noteMismatch(ctx, &r)
-	} else if j.prunes(cmd) {
+	case !j.prunes(cmd):
+	case r.alarm != "": // The backup that found it may have been interrupted.
+		j.warnOfMismatch(&r, r.alarm)
+	default:
 		var verdicts []archive.Verdict
 		if verdicts, err = archive.Prune(ctx, j.dir, j.guest, j.policy); err != nil {
 			err = fmt.Errorf("%s was backed up, but its old backups could not be pruned: %w", j.guest, err)
@@ -167,7 +172,7 @@ func (j *backupJob) options(ctx context.Context, parent *archive.Chain, r *backu
 		j.warn("the backup of %s will not contain its options of protection: %v", j.guest, err)
 		return o
 	}
-	o.Protection, r.lacksAlarm = new(guestfile.RequestOf(p.Protection)), p.Mismatch == ""
+	o.Protection, r.alarm, r.lacksAlarm = new(guestfile.RequestOf(p.Protection)), p.Mismatch, p.Mismatch == ""
 	if p.Verified.Clean() {
 		o.Verified = p.Verified.Time
 	}

@@ -55,6 +55,16 @@ func TestWrongBitmapRaisesTheAlarmAndStopsPruning(t *testing.T) {
 	h.want(0, "backup web1 DIR --keep-last 1", "Pruned 4 backups")
 }
 
+func TestMismatchAlarmAloneStopsPruning(t *testing.T) {
+	h, _ := withWrongBitmap(t, new(true))
+	h.status.Protections[0].Mismatch = wrongBitmap
+	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned until hamgr verify web1", wrongBitmap)
+	guest := h.status.Protections[0]
+	guest.Mismatch = ""
+	h.status.Protections = []apiv1.ProtectionStatus{guest}
+	h.want(0, "backup web1 DIR --keep-last 1", "Pruned 2 backups")
+}
+
 func TestMismatchIsNotLostWithAnOlderLeader(t *testing.T) {
 	upgraded := false
 	h, alarms := withWrongBitmap(t, &upgraded)
