@@ -36,9 +36,8 @@ type backupResult struct {
 	Warnings  []string `json:"warnings,omitempty"`
 	Pruned    []string `json:"pruned,omitempty"` // the directories that were removed
 
-	isWindows  bool   // the guest runs Windows
-	alarm      string // the cause of the guest's mismatch alarm, if that is known to be raised
-	lacksAlarm bool   // the cluster is known not to have the alarm that Mismatch would need
+	isWindows  bool // the guest runs Windows
+	lacksAlarm bool // the cluster is known not to have the alarm that Mismatch would need
 }
 
 // createAndPrune backs up one guest and reports the result. If only a later step fails, it returns both values.
@@ -49,13 +48,9 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 		_ = j.report(cmd, "", err)
 		return nil, err
 	}
-	switch { // After a mismatch, the older backups may have the only good data.
-	case r.Mismatch != archive.Mismatch{}:
+	if r.Mismatch != (archive.Mismatch{}) { // The older backups may have the only good data.
 		err = j.noteMismatch(ctx, &r)
-	case !j.prunes(cmd):
-	case r.alarm != "": // The backup that found it may have been interrupted.
-		j.warnOfMismatch(&r, r.alarm)
-	default:
+	} else if j.prunes(cmd) && j.mayPrune(ctx, &r) {
 		var verdicts []archive.Verdict
 		if verdicts, err = archive.Prune(ctx, j.dir, j.guest, j.policy); err != nil {
 			err = fmt.Errorf("%s was backed up, but its old backups could not be pruned: %w", j.guest, err)
@@ -69,6 +64,22 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 	err = errors.Join(j.misplaced, err)
 	_ = j.report(cmd, r.Dir, err)
 	return &r, err
+}
+
+// mayPrune asks for the guest's mismatch alarm, which a verification or an interrupted backup may have raised.
+func (j *backupJob) mayPrune(ctx context.Context, r *backupResult) bool {
+	p, err := j.protection(ctx)
+	switch {
+	case err != nil:
+		j.addWarning(r, fmt.Sprintf("nothing is pruned, because the alarms of %s are unknown: %v", j.guest, err))
+	case p.Mismatch != "":
+		j.addWarning(r, j.mismatchWarning(p.Mismatch))
+	}
+	return err == nil && p.Mismatch == ""
+}
+
+func (j *backupJob) protection(ctx context.Context) (apiv1.Guest, error) {
+	return client.Get[apiv1.Guest](ctx, j.Client(), command.ProtectionPath(j.guest)+"?brief")
 }
 
 func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
@@ -167,12 +178,12 @@ func (j *backupJob) options(ctx context.Context, parent *archive.Chain, r *backu
 		r.lacksAlarm = j.reportMismatch(ctx, m) != nil
 		j.warn("%s; comparing all blocks of %s", m.Cause, j.guest)
 	}
-	p, err := client.Get[apiv1.Guest](ctx, j.Client(), command.ProtectionPath(j.guest)+"?brief")
+	p, err := j.protection(ctx)
 	if err != nil {
 		j.warn("the backup of %s will not contain its options of protection: %v", j.guest, err)
 		return o
 	}
-	o.Protection, r.alarm, r.lacksAlarm = new(guestfile.RequestOf(p.Protection)), p.Mismatch, p.Mismatch == ""
+	o.Protection, r.lacksAlarm = new(guestfile.RequestOf(p.Protection)), p.Mismatch == ""
 	if p.Verified.Clean() {
 		o.Verified = p.Verified.Time
 	}

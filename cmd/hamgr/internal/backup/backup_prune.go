@@ -57,6 +57,11 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	if _, err := j.backups(); err != nil {
 		return err
 	}
+	// Prune reports an unreadable manifest.
+	if last, _ := archive.Last(j.dir, j.guest, false); last.Mismatch.Cause != "" && !j.dryRun {
+		return apiv1.Failure(apiv1.CodeConflict, "run hamgr verify "+shell.Arg(j.guest)+", and then make another backup",
+			"no backup was removed, because the older ones may have the only good data: %s", printable(last.Mismatch.Cause))
+	}
 	prune := archive.Prune
 	if j.dryRun {
 		prune = archive.Plan

@@ -39,9 +39,12 @@ func (j *backupJob) report(cmd *cobra.Command, path string, failure error) error
 	return err
 }
 
-func (j *backupJob) warnOfMismatch(r *backupResult, cause string) {
-	warning := fmt.Sprintf("earlier backups or the replica may be wrong, so nothing is pruned until hamgr verify %s "+
+func (j *backupJob) mismatchWarning(cause string) string {
+	return fmt.Sprintf("earlier backups or the replica may be wrong, so nothing is pruned until hamgr verify %s "+
 		"finds no difference: %s", shell.Arg(j.guest), cause)
+}
+
+func (j *backupJob) addWarning(r *backupResult, warning string) {
 	r.Warnings = append(r.Warnings, warning)
 	j.warn("%s", warning)
 }
@@ -49,7 +52,7 @@ func (j *backupJob) warnOfMismatch(r *backupResult, cause string) {
 // noteMismatch warns that this backup or an earlier one has found a wrong bitmap, and makes sure of the alarm. If the
 // cluster does not record it, as with a leader of an older release, the error raises the backup alarm instead.
 func (j *backupJob) noteMismatch(ctx context.Context, r *backupResult) error {
-	j.warnOfMismatch(r, r.Mismatch.Cause)
+	j.addWarning(r, j.mismatchWarning(r.Mismatch.Cause))
 	if !r.lacksAlarm {
 		return nil
 	}

@@ -48,6 +48,8 @@ func TestWrongBitmapRaisesTheAlarmAndStopsPruning(t *testing.T) {
 		t.Errorf("got the alarms %q, want one", *alarms)
 	}
 
+	h.want(4, "backup prune web1 DIR --keep-last 1", "no backup was removed", wrongBitmap)
+	h.want(0, "backup prune web1 DIR --keep-last 1 --dry-run", "Would remove")
 	h.status.Protections = nil // The status cannot be read.
 	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned until hamgr verify web1")
 	guest.Verified.Incomplete, guest.Mismatch = "", ""
@@ -60,9 +62,10 @@ func TestMismatchAlarmAloneStopsPruning(t *testing.T) {
 	h.status.Protections[0].Mismatch = wrongBitmap
 	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned until hamgr verify web1", wrongBitmap)
 	guest := h.status.Protections[0]
-	guest.Mismatch = ""
+	guest.Mismatch, h.status.Protections = "", nil
+	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned, because the alarms of web1 are unknown")
 	h.status.Protections = []apiv1.ProtectionStatus{guest}
-	h.want(0, "backup web1 DIR --keep-last 1", "Pruned 2 backups")
+	h.want(0, "backup web1 DIR --keep-last 1", "Pruned 3 backups")
 }
 
 func TestMismatchIsNotLostWithAnOlderLeader(t *testing.T) {
