@@ -32,6 +32,7 @@ func TestEmptyFrameFollowsAwaitedFramesOnALossyLink(t *testing.T) {
 	}{
 		"a clean link":    {},
 		"a late ack":      {info: unix.TCPInfo{Total_retrans: 1, Dsack_dups: 1}},
+		"duplicates":      {info: unix.TCPInfo{Total_retrans: 1, Dsack_dups: 9}, sent: 2, answer: 3},
 		"a lossy link":    {info: lossyLink, sent: 2, answer: 3},
 		"incoming losses": {info: unix.TCPInfo{Rcv_ooopack: 1}, sent: 2, answer: 3},
 		"a seed":          {hello: Hello{Seed: true}, info: lossyLink},
