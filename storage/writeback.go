@@ -56,6 +56,12 @@ func (d *Disks) writeBack(f *diskFile) {
 // prepareFlush writes most of the files' changes in steps, because a flush would put all of them into the device's
 // queue. The caller must not hold d.mu. A failover does without it.
 func (d *Disks) prepareFlush(files ...*diskFile) {
+	d.mu.Lock()
+	ended := d.ended
+	d.mu.Unlock()
+	if ended {
+		return
+	}
 	for _, f := range files {
 		f.prepareFlush(func() { _ = d.Check() }) // The flush returns the error too.
 	}

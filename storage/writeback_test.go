@@ -68,6 +68,12 @@ func TestBulkWritersAreFlushedInSteps(t *testing.T) {
 		}},
 		"a small commit": {0, func(f *faulty) func() error { check.Must(f, f.commit(2, 0, 4096, 'b')); return flush(f) }},
 		"a failover":     {0, func(f *faulty) func() error { check.Must(f, f.commit(2, 0, size, 'b')); return f.Sync }},
+		"a failover during a merge": {0, func(f *faulty) func() error {
+			f.resync(size)
+			f.files[0].changes.Store(1)
+			f.commitWithoutMerge()
+			return func() error { return f.Freeze(0) }
+		}},
 		"after a flush": {0, func(f *faulty) func() error {
 			check.Must(f, errors.Join(f.commit(2, 0, size, 'b'), f.files[0].sync()))
 			return flush(f)

@@ -106,6 +106,7 @@ func (q *Queue) end(now time.Time, s *writeStep) {
 	took := now.Sub(s.began)
 	if s.probe {
 		if s.ahead == (Load{}) && !q.isRecent(q.probed, now) { // Otherwise it has waited for other steps or probes.
+			q.probed = time.Time{}    // A longer latency would make it recent again.
 			if took <= q.target()/2 { // A much longer latency has to be seen twice, because it may be a flush or a stall.
 				q.probed = now
 			}

@@ -357,6 +357,18 @@ func TestSizeOfAStep(t *testing.T) {
 	}
 }
 
+func TestSlowProbeIsRepeatedImmediately(t *testing.T) {
+	var q Queue
+	now := time.Now()
+	for _, took := range []time.Duration{5 * time.Millisecond, 300 * time.Millisecond} {
+		now = now.Add(2 * soonestProbe)
+		q.end(now, &writeStep{probe: true, began: now.Add(-took)})
+	}
+	if _, due := q.limit(now); !due {
+		t.Errorf("a single probe has set the latency to %v", q.latency)
+	}
+}
+
 func TestRulesOfTheLatency(t *testing.T) {
 	const ms = time.Millisecond
 	var q Queue
