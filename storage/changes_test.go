@@ -99,3 +99,11 @@ func TestUsedBitmapsAreDroppedFirst(t *testing.T) {
 	take(1, 3, 4, 5)
 	wantWritten(t, all[4], all[0], 0, 1) // A snapshot keeps a bitmap that the replica has dropped.
 }
+
+func TestFailoverFreesTheBitmaps(t *testing.T) {
+	c := trackedDisks(t)
+	c.snapshot(t)
+	if check.Must(t, c.Freeze(c.epoch+1)); len(c.bitmaps) > 0 {
+		t.Errorf("got %d bitmaps after the last commit, want none", len(c.bitmaps))
+	}
+}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -62,6 +64,43 @@ func TestWriteEndsAtTheFirstPartThatFails(t *testing.T) {
 	}, func() { written, err = f.WriteAt(make([]byte, mib), 0) }))
 	if written != largestFolio || !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("got %d bytes and the error %v, want %d and ENOSPC", written, err, largestFolio)
+	}
+}
+
+// Only fsync stores the modification time, which is part of the version of an image in a pool.
+func TestOnlyAnImageInAPoolIsFlushedWithItsTimes(t *testing.T) {
+	for pool, want := range map[string]int32{"": unix.SYS_FDATASYNC, t.TempDir() + "/guest" + PoolSuffix: unix.SYS_FSYNC} {
+		f, err := newDiskFile(t.TempDir()+"/vda.raw", pool, rawDisk)
+		check.Must(t, err)
+		var got int32
+		check.Must(t, inject.Calls([]int32{unix.SYS_FSYNC, unix.SYS_FDATASYNC}, func(n inject.Notification) unix.Errno {
+			got = n.Call
+			return unix.EIO
+		}, func() { err = f.sync() }))
+		if f.Close(); got != want || !errors.Is(err, unix.EIO) {
+			t.Errorf("pool %q: got %v from system call %d, want EIO from %d", pool, err, got, want)
+		}
+	}
+}
+
+func TestFileThatCannotBeExaminedIsNotUsed(t *testing.T) {
+	dir := t.TempDir()
+	path := fileIn(t, dir, rawDisk).Name()
+	for name, use := range map[string]func() error{
+		"open":          func() error { _, err := openDiskFile(path, rawDisk); return err },
+		"create":        func() error { _, err := newDiskFile(dir+"/vdb.raw", "", rawDisk); return err },
+		"flush by name": func() error { return syncFile(path) },
+	} {
+		var err error
+		check.Must(t, inject.Calls([]int32{unix.SYS_FSTAT}, func(n inject.Notification) unix.Errno {
+			if file, _ := os.Readlink(fmt.Sprint("/proc/self/fd/", n.Args[0])); strings.HasSuffix(file, ".raw") {
+				return unix.EIO
+			}
+			return 0
+		}, func() { err = use() }))
+		if !errors.Is(err, unix.EIO) {
+			t.Errorf("%s: got %v, want EIO", name, err)
+		}
 	}
 }
 

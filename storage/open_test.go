@@ -109,6 +109,13 @@ func TestManifestOfAnOlderReleaseIsCompleted(t *testing.T) {
 	}
 }
 
+func TestNewReplicaListsTheMarkOfItsPromotion(t *testing.T) {
+	l := newLife(t, (*life).protect)
+	if names, _, err := readManifest(l.dir); !slices.Contains(names, promotedMark) {
+		t.Errorf("got the list %q (%v), want %s in it", names, err, promotedMark)
+	}
+}
+
 // Only a power cut can leave table entries without their data, and only a flush that says so has recorded the tables.
 func TestOverlayKeepsItsTablesUnlessTheyAreInDoubt(t *testing.T) {
 	for name, c := range map[string]struct{ reboot, recorded, want bool }{

@@ -46,6 +46,29 @@ func TestOverlayThatAnotherProgramHasChangedIsNotRewritten(t *testing.T) {
 	}
 }
 
+func TestFailedRewriteKeepsTheOverlay(t *testing.T) {
+	for _, failing := range []string{"poll", "stat"} {
+		o := newOverBase(t, halfEmpty())
+		o.commit(data(0, 0, 'a', mib), data(0, mib, 'b', mib), data(0, 2*mib, 'c', mib)) // That takes several steps.
+		check.Must(t, errors.Join(o.Freeze(2), o.Sync(), o.Close()))
+		before, formatted := content(t, o.Path(0)), false
+		queues.Clear()
+
+		var err error
+		check.Must(t, inject.Files(o.dir, func(call inject.Call) unix.Errno {
+			isNew := strings.HasSuffix(call.Path, stagingSuffix)
+			if isNew && formatted && call.Name == failing {
+				return unix.EIO
+			}
+			formatted = formatted || isNew && call.Name == "write"
+			return 0
+		}, func() { err = o.rewrite() }))
+		if !errors.Is(err, unix.EIO) || !bytes.Equal(content(t, o.Path(0)), before) {
+			t.Errorf("each %s fails: got %v, want EIO and an unchanged file", failing, err)
+		}
+	}
+}
+
 func TestRewriteReadsOnlyTheTablesThatAreInUse(t *testing.T) {
 	const size = 64 * perTable * cluster
 	dir, disks := t.TempDir(), []wire.Disk{{Target: "vda", Size: size}}
@@ -182,11 +205,14 @@ func TestLongRewriteIsFlushedAndLeavesTheReserve(t *testing.T) {
 	}{
 		"within a batch":     {"32m", 0, "flush", nil},
 		"after a batch":      {"128m", rewriteBatch - 1, "flush", unix.EIO},
+		"a step has failed":  {"128m", rewriteBatch - 1, "poll", unix.EIO},
 		"space is short":     {"32m", rewriteBatch - 1, "", unix.ENOSPC},
 		"space is not known": {"32m", rewriteBatch - 1, "stat", nil},
 	} {
 		dir := smallFileSystem(t, c.space)
-		rewrite := copyIntoOverlay(t, dir, cluster)
+		rewrite := copyIntoOverlay(t, dir, 3*mib)
+		check.Must(t, rewrite.to.write(data(0, 0, 'b', 3*mib))) // That is more than one step on a new device.
+		queues.Delete(rewrite.to.on)
 		rewrite.copied = c.copied
 		var err error
 		check.Must(t, inject.Files(dir, func(call inject.Call) unix.Errno {

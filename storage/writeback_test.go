@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/storage/internal/backlog"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/inject"
@@ -66,6 +69,12 @@ func TestBulkWritersAreFlushedInSteps(t *testing.T) {
 			check.Must(f, to.write(data(0, 0, 'b', size)))
 			return to.writeInSteps
 		}},
+		"a batch of a rewrite": {size, func(f *faulty) func() error {
+			c := copyIntoOverlay(f.T, f.volume.Dir(), size)
+			check.Must(f, c.to.write(data(0, 0, 'b', size)))
+			c.copied = rewriteBatch - 1
+			return func() error { return c.copy(f.Context(), 0, tableEntryWith(1, 0)) }
+		}},
 		"a small commit": {0, func(f *faulty) func() error { check.Must(f, f.commit(2, 0, 4096, 'b')); return flush(f) }},
 		"a failover":     {0, func(f *faulty) func() error { check.Must(f, f.commit(2, 0, size, 'b')); return f.Sync }},
 		"a failover during a merge": {0, func(f *faulty) func() error {
@@ -103,6 +112,62 @@ func TestCommitIsWrittenBackWithoutAFlush(t *testing.T) {
 	check.Until(t, "the write-back ends", func() bool { return f.files[0].changes.Load() == 0 })
 	f.cutPower()
 	f.wantAll(f.boot()[:mib], 'b') // The other blocks are new, and depend on the journal.
+}
+
+// hasBacklog reports whether a write-back would start a step.
+func (f *diskFile) hasBacklog() bool {
+	started := make(chan struct{}, 1)
+	f.dirty.WriteBack(new(backlog.Queue), announced{stepper{f, func() {}}, started})
+	return len(started) > 0
+}
+
+func TestNoBacklogOutlastsACommitAComparisonOrClose(t *testing.T) {
+	older := filledBlocks(1, 2)
+	for name, c := range map[string]struct {
+		next func(*Disks) error
+		left bool
+	}{
+		"nothing":      {func(*Disks) error { return nil }, true},
+		"a commit":     {func(d *Disks) error { d.Expect(1, 0); return d.Commit(1) }, false},
+		"a comparison": {func(d *Disks) error { _, err := d.Differ(sumsOf(older)); return err }, false},
+		"Close":        {(*Disks).Close, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newFromOlder(t, len(older), &countedOlder{content: older})
+			file := d.files[0]
+			check.Must(t, errors.Join(file.write(data(0, 0, 1, Block)), c.next(d)))
+			synctest.Sleep(time.Minute)
+			if got := file.hasBacklog(); got != c.left {
+				t.Errorf("after %s: got a backlog: %t, want %t", name, got, c.left)
+			}
+		})
+	}
+}
+
+func TestFrequentWriteBacksShareAGoroutine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 1000
+		d, before := newFromOlder(t, Block, &countedOlder{}), runtime.NumGoroutine()
+		defer synctest.Sleep(time.Minute) // The write-back ends.
+		for range calls {
+			d.WriteBack()
+		}
+		if got := runtime.NumGoroutine() - before; got > calls/10 {
+			t.Errorf("got %d goroutines for %d calls, want about one", got, calls)
+		}
+	})
+}
+
+func TestPollWorksWhereRangesCannotBeWrittenBack(t *testing.T) {
+	f := fileIn(t, t.TempDir(), rawDisk)
+	for errno, want := range map[unix.Errno]error{unix.ENOSYS: nil, unix.EOPNOTSUPP: nil, unix.EIO: unix.EIO} {
+		var err error
+		check.Must(t, inject.Calls([]int32{unix.SYS_SYNC_FILE_RANGE}, func(inject.Notification) unix.Errno { return errno },
+			func() { err = f.writeBackError() }))
+		if !errors.Is(err, want) {
+			t.Errorf("%v: got %v, want %v", errno, err, want)
+		}
+	}
 }
 
 func TestErrorOfAStepFailsTheCopyImmediately(t *testing.T) {

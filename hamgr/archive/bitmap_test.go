@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -277,5 +278,17 @@ func TestFailedRequestIsNoMismatch(t *testing.T) {
 				t.Errorf("got %v, want %v", err, unix.EIO)
 			}
 		})
+	}
+}
+
+func TestOnlyABitmapNeedsTheParentsChecksums(t *testing.T) {
+	empty, err := os.Create(t.TempDir() + "/vda.sums")
+	check.Must(t, err)
+	defer empty.Close()
+	for bitmap, want := range map[string]error{"": nil, "earlier": ErrDamaged} {
+		p := &partial{from: newTracker(t).source(), bitmap: bitmap}
+		if _, err := p.filtered(&sums{empty}).readSums(0, 0, 1); !errors.Is(err, want) {
+			t.Errorf("bitmap %q: got %v, want %v", bitmap, err, want)
+		}
 	}
 }

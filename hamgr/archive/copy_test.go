@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/inject"
 )
 
 func TestIncrementalBackupFetchesOnlyChangedDataInOneRequest(t *testing.T) {
@@ -47,17 +49,58 @@ func TestIncrementalBackupFetchesOnlyChangedDataInOneRequest(t *testing.T) {
 }
 
 func TestFailedAllocationIsNoAnswer(t *testing.T) {
-	g := newGuest()
-	g.fill(0, 1)
-	c := &copier{from: g.source()}
-	c.from.Read = func(q apiv1.SnapshotRead) ([]byte, error) {
-		if q.Allocation {
-			return make([]byte, q.Sums), unix.EIO
+	for length, failure := range map[int]error{1: unix.EIO, 0: nil, 2: nil} {
+		g := newGuest()
+		g.fill(0, 1)
+		c := &copier{from: g.source()}
+		c.from.Read = func(q apiv1.SnapshotRead) ([]byte, error) {
+			if q.Allocation {
+				return make([]byte, length), failure
+			}
+			return g.read(q)
 		}
-		return g.read(q)
+		if s, err := c.survey(t.Context(), 0, 1); err != nil || s[0] != wire.SumOf(g.disks[0][:blockSize]) {
+			t.Errorf("after %d bytes and %v: got %+v (%v), want the checksum of the block", length, failure, s, err)
+		}
 	}
-	if s, err := c.survey(t.Context(), 0, 1); err != nil || s[0] != wire.SumOf(g.disks[0][:blockSize]) {
-		t.Errorf("got %+v (%v), want the checksum of the block", s, err)
+}
+
+func TestBlockThatDiffersFromItsChecksumFailsTheBackup(t *testing.T) {
+	g, dir := newGuest(), t.TempDir()
+	parent := chainOf(t, g.night(t, dir, 0))
+	g.fill(1, 7)
+	from := g.source()
+	from.Read = func(q apiv1.SnapshotRead) ([]byte, error) {
+		data, err := g.read(q)
+		if len(q.Blocks) > 0 {
+			data[0]++
+		}
+		return data, err
+	}
+	_, err := Write(t.Context(), dir, from, options(parent))
+	wantError(t, "a backup", err, "block 1 of disk vda was damaged in transit")
+}
+
+func TestCopyEndsIfItsChecksumsCannotBeStored(t *testing.T) {
+	for name, copyFirst := range map[string]func(*partial) error{
+		"a backup":  func(p *partial) error { return p.copyDisk(t.Context(), 0) },
+		"an export": func(p *partial) error { return p.copySums(t.Context(), 0, nil) },
+	} {
+		g, dir := newGuest(), t.TempDir()
+		g.fill(1, 1)
+		fail := func(c inject.Call) unix.Errno {
+			if c.Name == "write" && strings.HasSuffix(c.Path, ".sums") {
+				return unix.ENOSPC
+			}
+			return 0
+		}
+		_, err := write(t.Context(), dir, g.source(), options(nil), false, func(p *partial) (err error) {
+			setUp := inject.Files(dir, fail, func() { err = copyFirst(p) })
+			return errors.Join(setUp, err)
+		})
+		if !errors.Is(err, unix.ENOSPC) {
+			t.Errorf("%s: got %v, want ENOSPC", name, err)
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"fmt"
+	"os"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -49,5 +50,24 @@ func TestExportNeedsAllChecksums(t *testing.T) {
 	_, err := Export(t.Context(), t.TempDir(), from, options(nil), func([]nbd.Export) error { return nil })
 	if !errors.Is(err, unix.EIO) {
 		t.Errorf("got %v, want EIO", err)
+	}
+}
+
+func TestExportClosesTheParentsChecksumsAndNeedsThem(t *testing.T) {
+	g, dir, served := newGuest(), t.TempDir(), 0
+	export := func(parent *Chain) (Backup, error) {
+		return Export(t.Context(), dir, g.source(), options(parent), func([]nbd.Export) error { served++; return nil })
+	}
+	first, err := export(nil)
+	check.Must(t, err)
+	parent := chainOf(t, first)
+	open := len(descriptorsIn(first.Dir))
+	if _, err := export(parent); err != nil || len(descriptorsIn(first.Dir)) > open {
+		t.Errorf("got %v, or a file of the parent that is still open", err)
+	}
+
+	check.Must(t, os.Remove(first.path("vda.sums")))
+	if _, err := export(parent); err == nil || served != 2 {
+		t.Errorf("got %v after %d exports, want an error instead of the third", err, served)
 	}
 }

@@ -32,3 +32,21 @@ func TestSnapshotRequests(t *testing.T) {
 		t.Errorf("got %+v and %v, want the request %s for %q", got, err, want, guest)
 	}
 }
+
+func TestMismatchOfABackupIsReportedOrFails(t *testing.T) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /v1/protections/web1/backup-mismatch", func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); string(body) != `{"cause":"block 7"}` {
+			http.Error(w, string(body), http.StatusBadRequest)
+		}
+	})
+	server := httptest.NewServer(mux)
+	defer server.Close()
+
+	for guest, recorded := range map[string]bool{"web1": true, "web2": false} {
+		err := NewClient(server.URL, nil).ReportBackupMismatch(t.Context(), guest, apiv1.BackupMismatch{Cause: "block 7"})
+		if (err == nil) != recorded {
+			t.Errorf("%s: got %v, want a success: %t", guest, err, recorded)
+		}
+	}
+}

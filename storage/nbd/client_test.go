@@ -26,6 +26,26 @@ func TestRequestThatWasNotSentGetsNoReply(t *testing.T) {
 	}
 }
 
+// recordingConn keeps what is written to it.
+type recordingConn struct {
+	net.Conn
+	sent *bytes.Buffer
+}
+
+func (c recordingConn) Write(b []byte) (int, error) { return c.sent.Write(b) }
+
+func TestHeapGrowsByARefusedRead(t *testing.T) {
+	var sent bytes.Buffer
+	c := replaying(replyChunk(1, lastChunk, chunkError|1, uint32(syscall.EINVAL)), replyChunk(2, lastChunk, 0))
+	c.conn, c.size = recordingConn{sent: &sent}, 1<<30
+	c.GrowHeap()
+	r := sent.Bytes()
+	if len(r) != requestSize || be.Uint16(r[6:]) != cmdRead || be.Uint64(r[16:]) < c.size || be.Uint32(r[24:]) <= 4<<20 {
+		t.Errorf("got the request %x, want a read of more than 4 MiB beyond the disk", r)
+	}
+	check.Must(t, c.Read(make([]byte, 1), 0))
+}
+
 // The server answers only when it has all requests, and interleaves their chunks in the opposite order.
 func TestConcurrentReadsGetTheirOwnReplies(t *testing.T) {
 	const reads, failing = 8, 3

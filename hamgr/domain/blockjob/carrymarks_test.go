@@ -3,10 +3,12 @@ package blockjob
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net"
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/blockjob/blockjobtest"
@@ -73,10 +75,18 @@ func TestNoMarkIsCarriedAfterAnError(t *testing.T) {
 const guestDevice = "-d /machine/peripheral/disk0/virtio-backend"
 
 // startMarkedCopy has data in the first 16 MiB, and writes to MiB 1 before and to MiB 2 after it has started a copy.
-func startMarkedCopy(t *testing.T, v blockjobtest.Version) realQEMU {
+// Unless fault is 0, the destination returns it for data at MiB 60.
+func startMarkedCopy(t *testing.T, v blockjobtest.Version, fault syscall.Errno) realQEMU {
 	q := startQEMU(t, v)
 	q.addDisk(nil, false)
-	q.addFile("copy", realSize)
+	if fault == 0 {
+		q.addFile("copy", realSize)
+	} else {
+		q.addFile("faulty", realSize)
+		rule := object{"event": "write_aio", "iotype": "write", "sector": 60 << 20 / 512, "errno": fault}
+		file := object{"driver": "blkdebug", "image": "faulty", "inject-error": []object{rule}}
+		q.run("blockdev-add", object{"driver": "raw", "node-name": "copy", "file": file})
+	}
 	q.io(guestDevice, "write -q -P 1 0 16M")
 	check.Must(t, mirror.Mark(t.Context(), q.c, []mirror.Disk{{Node: "top"}}, func() string { return "mark" }))
 	q.io(guestDevice, "write -q -P 2 1M 4k")
@@ -111,7 +121,7 @@ func (q realQEMU) markedMiB(node string) (list []uint64) {
 func TestRealMarksOutlastACopy(t *testing.T) { testMarksOutlastACopy(t, blockjobtest.Newest) }
 
 func testMarksOutlastACopy(t *testing.T, v blockjobtest.Version) {
-	q := startMarkedCopy(t, v)
+	q := startMarkedCopy(t, v, 0)
 	for _, write := range []string{"write -q -P 4 3M 4k", "write -q -z 4M 64k"} { // Each pause repeats the transfer.
 		check.Must(t, q.job(FullCopy).CarryMarks(t.Context(), "copy"))
 		q.io(guestDevice, write)
@@ -125,20 +135,35 @@ func testMarksOutlastACopy(t *testing.T, v blockjobtest.Version) {
 	}
 }
 
-func TestRealMarksOutlastACancelledCopy(t *testing.T) {
-	q := startMarkedCopy(t, blockjobtest.Newest)
-	check.Must(t, q.job(FullCopy).CarryMarks(t.Context(), "copy"))
-	q.end("job-cancel")
-	q.run("blockdev-del", object{"node-name": "copy"})
-	q.io(guestDevice, "write -q -P 4 3M 4k")
+func TestRealMarksOutlastAnUnfinishedCopy(t *testing.T) {
+	for name, fault := range map[string]syscall.Errno{"cancelled": 0, "a full disk": syscall.ENOSPC, "an I/O error": syscall.EIO} {
+		t.Run(name, func(t *testing.T) {
+			q := startMarkedCopy(t, blockjobtest.Newest, fault)
+			job := q.job(FullCopy)
+			check.Must(t, job.CarryMarks(t.Context(), "copy"))
+			if q.io(guestDevice, "write -q -P 4 60M 4k"); fault == 0 {
+				q.end("job-cancel")
+			}
+			check.Until(t, "the job is gone", func() bool { return errors.Is(job.CarryMarks(t.Context(), "copy"), errJobEnded) })
+			if may, _ := job.MayComplete(t.Context()); may {
+				t.Error("got a job that may be completed, want none")
+			}
+			q.run("blockdev-del", object{"node-name": "copy"})
+			q.io(guestDevice, "write -q -P 5 3M 4k")
 
-	if got, want := q.markedMiB("top"), []uint64{1, 2, 3}; !slices.Equal(got, want) {
-		t.Errorf("got writes in MiB %v, want %v", got, want)
+			if got, want := q.markedMiB("top"), []uint64{1, 2, 3, 60}; !slices.Equal(got, want) {
+				t.Errorf("got writes in MiB %v, want %v", got, want)
+			}
+		})
 	}
 }
 
 func TestRealMarksAreNotCarriedAfterAPivot(t *testing.T) {
-	q := startMarkedCopy(t, blockjobtest.Newest)
+	testMarksAreNotCarriedAfterAPivot(t, blockjobtest.Newest)
+}
+
+func testMarksAreNotCarriedAfterAPivot(t *testing.T, v blockjobtest.Version) {
+	q := startMarkedCopy(t, v, 0)
 	job := q.job(FullCopy)
 	job.Monitor = qmp.New(qmptest.NewMonitor(func(command string, args json.RawMessage, _ []*os.File) (any, error) {
 		if command == "transaction" { // Somebody else is faster, and the source misses the guest's next write.

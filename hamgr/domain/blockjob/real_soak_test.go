@@ -17,5 +17,6 @@ func TestEveryQEMUSurvivesEventsDuringAScan(t *testing.T) {
 func TestMarksOutlastACopyInEveryQEMU(t *testing.T) {
 	for _, v := range blockjobtest.Versions {
 		t.Run(string(v), func(t *testing.T) { testMarksOutlastACopy(t, v) })
+		t.Run(string(v)+" after a pivot", func(t *testing.T) { testMarksAreNotCarriedAfterAPivot(t, v) })
 	}
 }

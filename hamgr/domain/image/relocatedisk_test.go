@@ -148,6 +148,7 @@ func TestNewImageIsDeletedOnlyAfterItsJobHasFailed(t *testing.T) {
 	}{
 		"success":         {(*fakeMove).pivot, "", kept},
 		"failure":         {(*fakeMove).fail, "copy has failed", deleted},
+		"disk is full":    {func(f *fakeMove) error { f.now.copyTo = ""; return errBlockJobGone }, "has free space", deleted},
 		"daemon stops":    {(*fakeMove).interrupt, "canceled", claimed},
 		"abort times out": {func(f *fakeMove) error { f.cannotStop = true; return errCopy }, "still running", claimed},
 		"libvirt stalls":  {func(f *fakeMove) error { f.stalled = true; return errCopy }, "both are kept", claimed},

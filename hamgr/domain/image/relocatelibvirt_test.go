@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -100,6 +101,7 @@ type readyCopyHost struct {
 	failAt  int // the number of the call of Inspect that fails, or 0
 	refuse  string
 	actions string // of the transactions
+	asked   []string
 }
 
 func (h *readyCopyHost) Inspect(ctx context.Context, name string) (virt.Info, error) {
@@ -120,7 +122,7 @@ func (h *readyCopyHost) Monitor(string) *qmp.Client {
 		"transaction":      `{}`,
 	}
 	return qmp.New(qmptest.NewMonitor(func(command string, args json.RawMessage, _ []*os.File) (any, error) {
-		if command == h.refuse {
+		if h.asked = append(h.asked, command); command == h.refuse {
 			return nil, errors.New("refused")
 		}
 		if command == "transaction" {
@@ -161,5 +163,13 @@ func TestCopyGetsTheDirtyBitmapsButPivotsWithoutThemToo(t *testing.T) {
 		if !errors.Is(err, verdict) || carried != c.carried || !carried && h.actions != "" {
 			t.Errorf("%s: got %v after the actions %s, want %v, and carried = %t", name, err, h.actions, verdict, c.carried)
 		}
+	}
+}
+
+func TestReadyCopyLooksForTheLeftoversOfItsScan(t *testing.T) {
+	h := &readyCopyHost{}
+	libvirtDisk{host: h, target: "vda"}.copyJob(t.Context(), newImage{}, "raw", nil).cleanUp()
+	if !slices.Contains(h.asked, "query-blockstats") {
+		t.Errorf("got the commands %q, want a list of the nodes", h.asked)
 	}
 }

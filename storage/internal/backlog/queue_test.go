@@ -55,7 +55,15 @@ func (f *cached) write(offset, length int64) {
 	f.Add(uint64(offset), uint64(length))
 }
 
+// mustBeBounded rejects a length of 0, which the kernel takes for the whole rest of the file.
+func mustBeBounded(length int64) {
+	if length == 0 {
+		panic("a step has no length")
+	}
+}
+
 func (f *cached) StartRange(offset, length int64) {
+	mustBeBounded(length)
 	first, _ := slices.BinarySearch(f.changed, offset/f.folio*f.folio)
 	end, _ := slices.BinarySearch(f.changed, (offset+length+f.folio-1)/f.folio*f.folio)
 	var work Load
@@ -83,7 +91,10 @@ func (f *cached) StartRange(offset, length int64) {
 	}
 }
 
-func (f *cached) AwaitRange(offset, _ int64) { time.Sleep(time.Until(f.due[offset])) }
+func (f *cached) AwaitRange(offset, length int64) {
+	mustBeBounded(length)
+	time.Sleep(time.Until(f.due[offset]))
+}
 
 func (f *cached) writeAll() time.Duration {
 	began := time.Now()
@@ -184,6 +195,19 @@ func TestWritersShareTheQueueOfTheirDevice(t *testing.T) {
 	})
 }
 
+func TestOnlyAFileWithSeveralStepsTakesAShareOfTheQueue(t *testing.T) {
+	for size, want := range map[int64]int{16 * kib: 0, 8 * mib: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			d, most := &drive{disk: slowDisk}, 0
+			f := d.file(1, size, 0)
+			f.started = func() { most = max(most, d.writers) }
+			if f.writeAll(); most != want {
+				t.Errorf("%d bytes: got %d writers, want %d", size, most, want)
+			}
+		})
+	}
+}
+
 func TestFlushWaitsOnlyForALargeBacklogOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &drive{disk: slowDisk}
@@ -255,6 +279,9 @@ func TestStepsSweepOverEachPageOnce(t *testing.T) {
 				t.Fatalf("got %+v with %v for a size of %v, exceeded = %t, more = %t, and %d pages left",
 					s, got, size, exceeded, more, len(want))
 			}
+		}
+		if len(d.pages) > 0 {
+			t.Fatalf("got %d words in memory after the last step, want none", len(d.pages))
 		}
 	}
 }

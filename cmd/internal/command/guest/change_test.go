@@ -82,6 +82,20 @@ func TestConsentIsNotReplacedWhileItIsUnknown(t *testing.T) {
 	}
 }
 
+func TestOtherOptionsAreChangedWithoutKnowingTheConsent(t *testing.T) {
+	n := newNode(t)
+	n.Answers["GET /v1/status"] = []any{apiv1.Failure(apiv1.CodeRefused, "", "no answer")}
+	n.Answers["PATCH /v1/protections/web1"] = []any{core.Protection{}}
+	a := &app{&command.App{Out: io.Discard, ErrOut: io.Discard, URL: n.URL}}
+	cmd := a.protect()
+	cmd.SetContext(t.Context())
+	check.Must(t, cmd.Flags().Set("prefer", "h1"))
+	q := apiv1.ProtectRequest{Domain: "web1", CopyShared: true, Prefer: "h1"}
+	if err := a.changeOptions(cmd, q, waitOptions{}, nil); n.Count("PATCH") != 1 {
+		t.Errorf("got %v after %q, want one change", err, n.Asked)
+	}
+}
+
 // A script must be able to repeat hamgr protect, whether or not the guest has been off since.
 func TestProtectCanBeRepeated(t *testing.T) {
 	in := func(phase core.Phase) any {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -75,6 +76,34 @@ func TestNoReadOutlivesItsExport(t *testing.T) {
 			t.Errorf("got %v, and %v from a remaining read, want %v and none", err, left, want)
 		}
 	}
+}
+
+// countedConn counts the writes to a connection.
+type countedConn struct {
+	net.Conn
+	writes int
+}
+
+func (c *countedConn) Write(b []byte) (int, error) {
+	c.writes++
+	return c.Conn.Write(b)
+}
+
+func TestQEMUsHeapGrowsBeforeTheFirstRead(t *testing.T) {
+	m, _ := mirrorOnFakeQEMU(t, blocks{0: 7})
+	var counted countedConn
+	open := func(conn net.Conn, export, bitmap string) (*nbd.Client, error) {
+		defer func() { counted.writes = 0 }()
+		counted.Conn = conn
+		return nbd.OpenMapped(&counted, export, bitmap)
+	}
+	check.Must(t, m.read("", open, func(disks []*reader) error {
+		requests, data := counted.writes, make([]byte, block)
+		if err := disks[0].Read(data, 0); requests != 1 || err != nil || data[0] != 7 {
+			t.Errorf("got the value %d (%v) after %d requests, want 7 after one", data[0], err, requests)
+		}
+		return nil
+	}))
 }
 
 func TestCopyYieldsToTheGuestsOfItsHost(t *testing.T) {

@@ -15,7 +15,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/sparse"
+	"github.com/hamgr/hamgr/storage/nbd"
 	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func TestVerificationWaitsLongerForALargerMerge(t *testing.T) {
@@ -60,5 +62,20 @@ func TestBackupHostsAnswersAreChecked(t *testing.T) {
 		if next, _, err := d.NextReplicaData(t.Context(), 5); next != c.next || !errors.Is(err, c.err) {
 			t.Errorf("%s: got data at %d (%v), want %d (%v)", name, next, err, c.next, c.err)
 		}
+	}
+}
+
+func TestSearchOfTheGuestsDiskCountsBlocksOrFails(t *testing.T) {
+	m, _ := mirrorOnFakeQEMU(t, blocks{2 * block: 1})
+	var d verifiedDisk
+	check.Must(t, m.read("", nbd.OpenMapped, func(disks []*reader) error {
+		d.read = disks[0].export.(*nbd.Client)
+		if start, end, err := d.NextData(1); start != 2 || end != 3 || err != nil {
+			t.Errorf("got the blocks from %d to %d (%v), want block 2", start, end, err)
+		}
+		return nil
+	}))
+	if start, _, err := d.NextData(1); err == nil {
+		t.Errorf("got data at block %d after the export has ended, want an error", start)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/archive"
+	"github.com/hamgr/hamgr/internal/sparse"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
@@ -306,4 +307,33 @@ func TestOnlyWrittenBlocksHaveChecksums(t *testing.T) {
 	if got, err := b.source.Read(apiv1.SnapshotRead{Sums: 1, Since: "unknown"}); err == nil {
 		t.Errorf("got %q for an unknown bitmap, want an error", got)
 	}
+
+	check.Must(t, h.replica.Freeze(h.epoch+1)) // From now on, each look at the files fails.
+	for block, want := range map[uint64]error{1: nil, 2: storage.ErrReplicaEnded} {
+		q := apiv1.SnapshotRead{First: block, Sums: 1, Since: earlier.source.Bitmap}
+		if _, err := b.reader.snapshotSums(t.Context(), q, nil); !errors.Is(err, want) {
+			t.Errorf("block %d: got %v, want %v", block, err, want)
+		}
+	}
+}
+
+func TestHolesAreNotReadForTheirChecksums(t *testing.T) {
+	r, disks := readerOverBase(t)
+	var err error
+	r.Snapshot, err = disks.Snapshot()
+	check.Must(t, err)
+	defer r.Snapshot.Close()
+	sums, err := r.snapshotSums(t.Context(), apiv1.SnapshotRead{Disk: 1, Sums: 1}, emptyBase{})
+	if err != nil || !bytes.Equal(sums, make([]byte, sumSize)) {
+		t.Errorf("got %x (%v), want the checksum of an empty block", sums, err)
+	}
+}
+
+// emptyBase knows that it has no data, and fails each read.
+type emptyBase struct{}
+
+func (emptyBase) ReadAt([]byte, int64) (int, error) { return 0, errCut }
+
+func (emptyBase) NextData(uint64) (start, end uint64, err error) {
+	return sparse.None, sparse.None, nil
 }
