@@ -45,13 +45,14 @@ var (
 
 // Queue is the write-back that a device is working on. The zero value is a device whose speed is unknown.
 type Queue struct {
-	mu      sync.Mutex
-	portion Load          // what it may hold
-	latency time.Duration // of the smallest step
-	probed  time.Time     // when that was confirmed
-	filled  time.Time     // when the portion last limited a step
-	held    Load          // the steps that have started and not ended, without probes
-	writers int           // the files that are being written back, and have more than one step
+	mu       sync.Mutex
+	portion  Load          // what it may hold
+	latency  time.Duration // of the smallest step
+	probed   time.Time     // when that was confirmed
+	measured time.Time     // when the last probe ended
+	filled   time.Time     // when the portion last limited a step
+	held     Load          // the steps that have started and not ended, without probes
+	writers  int           // the files that are being written back, and have more than one step
 }
 
 // writeStep is a range of a file that is written back at once.
@@ -105,12 +106,13 @@ func (q *Queue) end(now time.Time, s *writeStep) {
 	defer q.mu.Unlock()
 	took := now.Sub(s.began)
 	if s.probe {
-		if s.ahead == (Load{}) && !q.isRecent(q.probed, now) { // Otherwise it has waited for other steps or probes.
+		// Otherwise it has waited for other steps, or behind the same flush as another probe.
+		if s.ahead == (Load{}) && !q.isRecent(q.probed, now) && !s.began.Before(q.measured) {
 			q.probed = time.Time{}    // A longer latency would make it recent again.
 			if took <= q.target()/2 { // A much longer latency has to be seen twice, because it may be a flush or a stall.
 				q.probed = now
 			}
-			q.latency = took
+			q.latency, q.measured = took, now
 		}
 		return
 	}

@@ -391,8 +391,9 @@ func TestSlowProbeIsRepeatedImmediately(t *testing.T) {
 		now = now.Add(2 * soonestProbe)
 		q.end(now, &writeStep{probe: true, began: now.Add(-took)})
 	}
+	q.end(now, &writeStep{probe: true, began: now.Add(-290 * time.Millisecond)}) // That of another file.
 	if _, due := q.limit(now); !due {
-		t.Errorf("a single probe has set the latency to %v", q.latency)
+		t.Errorf("a single flush has set the latency to %v", q.latency)
 	}
 }
 
