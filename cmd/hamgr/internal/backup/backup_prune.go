@@ -2,11 +2,13 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +17,9 @@ import (
 	"github.com/hamgr/hamgr/hamgr/archive"
 	"github.com/hamgr/hamgr/internal/shell"
 )
+
+// alarmTimeout limits how long hamgr backup prune waits for a cluster.
+const alarmTimeout = 10 * time.Second
 
 func pruneCommand() *cobra.Command {
 	return &cobra.Command{
@@ -57,10 +62,9 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	if _, err := j.backups(); err != nil {
 		return err
 	}
-	// Prune reports an unreadable manifest.
-	if last, _ := archive.Last(j.dir, j.guest, false); last.Mismatch.Cause != "" && !j.dryRun {
+	if cause := j.knownMismatch(cmd.Context()); cause != "" && !j.dryRun {
 		return apiv1.Failure(apiv1.CodeConflict, "run hamgr verify "+shell.Arg(j.guest)+", and then make another backup",
-			"no backup was removed, because the older ones may have the only good data: %s", printable(last.Mismatch.Cause))
+			"no backup was removed, because the older ones may have the only good data: %s", printable(cause))
 	}
 	prune := archive.Prune
 	if j.dryRun {
@@ -74,6 +78,19 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 
 	printErr := j.Print(verdicts, func(w io.Writer) { describePrune(w, verdicts, j.dryRun) })
 	return cmp.Or(err, printErr)
+}
+
+// knownMismatch returns the cause of a mismatch that the cluster or the newest backup has recorded. Backups are also
+// pruned on machines without a cluster. A guest that is no longer protected cannot be verified, so it has no mismatch.
+func (j *backupJob) knownMismatch(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, alarmTimeout)
+	defer cancel()
+	p, err := j.protection(ctx)
+	if command.ExitCode(err) == command.ExitNotFound {
+		return ""
+	}
+	last, _ := archive.Last(j.dir, j.guest, false) // Prune reports an unreadable manifest.
+	return cmp.Or(p.Mismatch, last.Mismatch.Cause)
 }
 
 func describePrune(w io.Writer, verdicts []archive.Verdict, dryRun bool) {

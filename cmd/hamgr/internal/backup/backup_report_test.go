@@ -3,6 +3,7 @@ package backup
 import (
 	"encoding/json"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -61,11 +62,31 @@ func TestMismatchAlarmAloneStopsPruning(t *testing.T) {
 	h, _ := withWrongBitmap(t, new(true))
 	h.status.Protections[0].Mismatch = wrongBitmap
 	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned until hamgr verify web1", wrongBitmap)
+	h.want(4, "backup prune web1 DIR --keep-last 1", "no backup was removed", wrongBitmap)
 	guest := h.status.Protections[0]
 	guest.Mismatch, h.status.Protections = "", nil
 	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned, because the alarms of web1 are unknown")
 	h.status.Protections = []apiv1.ProtectionStatus{guest}
 	h.want(0, "backup web1 DIR --keep-last 1", "Pruned 3 backups")
+}
+
+func TestOnlyAnUnprotectedGuestIsPrunedAfterAMismatch(t *testing.T) {
+	h, _ := withWrongBitmap(t, new(false))
+	h.want(1, nightlyLine, "could not be raised")
+	h.want(4, "backup prune web1 DIR --keep-last 1", wrongBitmap)
+	for _, c := range []struct {
+		code   string
+		status int
+		exit   int
+	}{{apiv1.CodeFailed, http.StatusInternalServerError, 4}, {apiv1.CodeNotFound, http.StatusNotFound, 0}} {
+		cluster := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(c.status)
+			_ = json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure(c.code, "", "no answer")})
+		}))
+		h.url = cluster.URL
+		h.want(c.exit, "backup prune web1 DIR --keep-last 1")
+		cluster.Close()
+	}
 }
 
 func TestMismatchIsNotLostWithAnOlderLeader(t *testing.T) {
