@@ -30,7 +30,7 @@ type Reader struct {
 func Open(ctx context.Context, h *virt.Host, readTimeout time.Duration, images ...mirror.Image) ([]*Reader, error) {
 	lookupCtx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	emulator, err := h.Emulator(lookupCtx, false)
+	emulator, err := findEmulator(h, lookupCtx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -55,6 +55,7 @@ func Open(ctx context.Context, h *virt.Host, readTimeout time.Duration, images .
 			stop()
 			return nil, err
 		}
+		client.GrowHeap()
 		readers = append(readers, &Reader{client, conn, readTimeout, stop})
 	}
 	return readers, nil

@@ -1,11 +1,19 @@
 package image
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/prometheus/procfs"
+
+	"github.com/hamgr/hamgr/hamgr/domain/blockjob/blockjobtest"
+	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/internal/asuser"
 	"github.com/hamgr/hamgr/internal/asuser/squash"
 	"github.com/hamgr/hamgr/qmp/mirror"
@@ -65,4 +73,39 @@ func TestReaderIsTheUserOfTheFirstPrivateImage(t *testing.T) {
 		_, err := readerOfAll(ctx, h, nil)
 		wantError(t, err, "canceled")
 	})
+}
+
+func TestReaderReusesTheBuffersOfItsQEMU(t *testing.T) {
+	const size, reads = 1 << 20, 64
+	dir, want := realTempDir(t), bytes.Repeat([]byte{1}, size)
+	script := "#!/bin/sh\nprintf $$ >$0.pid\nexec " + strings.Join(blockjobtest.Newest.Command(t), " ") + ` "$@"`
+	must(t, os.WriteFile(dir+"/qemu", []byte(script), 0o700))
+	must(t, os.WriteFile(dir+"/vda.raw", want, 0o600))
+	replaceForTest(t, &findEmulator, func(*virt.Host, context.Context, bool) (string, error) { return dir + "/qemu", nil })
+
+	readers, err := Open(t.Context(), moveHost(t), time.Minute, mirror.Image{Name: "vda", Path: dir + "/vda.raw", Format: "raw"})
+	must(t, err)
+	defer readers[0].Close()
+	text, err := os.ReadFile(dir + "/qemu.pid")
+	must(t, err)
+	pid, err := strconv.Atoi(string(text))
+	must(t, err)
+	process, err := procfs.NewProc(pid)
+	must(t, err)
+	faults := func() uint {
+		stat, err := process.Stat()
+		must(t, err)
+		return stat.MinFlt
+	}
+
+	before := faults()
+	for range reads {
+		got := make([]byte, size)
+		if _, err := readers[0].ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
+			t.Fatalf("the image was not read correctly: %v", err)
+		}
+	}
+	if got, pages := faults()-before, uint(reads*size/os.Getpagesize()); got > pages/4 {
+		t.Errorf("got %d page faults for reads of %d pages", got, pages)
+	}
 }
