@@ -62,9 +62,10 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	if _, err := j.backups(); err != nil {
 		return err
 	}
-	if cause := j.knownMismatch(cmd.Context()); cause != "" && !j.dryRun {
-		return apiv1.Failure(apiv1.CodeConflict, "run hamgr verify "+shell.Arg(j.guest)+", and then make another backup",
-			"no backup was removed, because the older ones may have the only good data: %s", printable(cause))
+	if err := j.checkNoMismatch(cmd.Context()); err != nil && j.dryRun {
+		j.warn("%v", err)
+	} else if err != nil {
+		return err
 	}
 	prune := archive.Prune
 	if j.dryRun {
@@ -80,17 +81,26 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 	return cmp.Or(err, printErr)
 }
 
-// knownMismatch returns the cause of a mismatch that the cluster or the newest backup has recorded. Backups are also
-// pruned on machines without a cluster. A guest that is no longer protected cannot be verified, so it has no mismatch.
-func (j *backupJob) knownMismatch(ctx context.Context) string {
+// checkNoMismatch returns an error if the cluster or the newest backup has recorded a mismatch, or if that is unknown.
+func (j *backupJob) checkNoMismatch(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, alarmTimeout)
 	defer cancel()
 	p, err := j.protection(ctx)
-	if command.ExitCode(err) == command.ExitNotFound {
-		return ""
+	switch {
+	case err == nil || command.ExitCode(err) == command.ExitNotFound:
+	case j.URL == "" && command.HasCode(err, apiv1.CodeUnreachable): // Backups are also pruned on machines without a cluster.
+		j.warn("hamgr is not running here, so the alarms of %s are unknown", j.guest)
+	default:
+		return fmt.Errorf("no backup can be removed while the alarms of %s are unknown: %w", j.guest, err)
 	}
+
 	last, _ := archive.Last(j.dir, j.guest, false) // Prune reports an unreadable manifest.
-	return cmp.Or(p.Mismatch, last.Mismatch.Cause)
+	if cause := cmp.Or(p.Mismatch, last.Mismatch.Cause); cause != "" {
+		return apiv1.Failure(apiv1.CodeConflict,
+			"while the guest is protected, run hamgr verify "+shell.Arg(j.guest)+", and then make another backup",
+			"no backup can be removed, because the older ones may have the only good data: %s", printable(cause))
+	}
+	return nil
 }
 
 func describePrune(w io.Writer, verdicts []archive.Verdict, dryRun bool) {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -49,8 +50,8 @@ func TestWrongBitmapRaisesTheAlarmAndStopsPruning(t *testing.T) {
 		t.Errorf("got the alarms %q, want one", *alarms)
 	}
 
-	h.want(4, "backup prune web1 DIR --keep-last 1", "no backup was removed", wrongBitmap)
-	h.want(0, "backup prune web1 DIR --keep-last 1 --dry-run", "Would remove")
+	h.want(4, "backup prune web1 DIR --keep-last 1", "no backup can be removed", wrongBitmap)
+	h.want(0, "backup prune web1 DIR --keep-last 1 --dry-run", "Would remove", "warning: no backup can be removed")
 	h.status.Protections = nil // The status cannot be read.
 	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned until hamgr verify web1")
 	guest.Verified.Incomplete, guest.Mismatch = "", ""
@@ -62,7 +63,7 @@ func TestMismatchAlarmAloneStopsPruning(t *testing.T) {
 	h, _ := withWrongBitmap(t, new(true))
 	h.status.Protections[0].Mismatch = wrongBitmap
 	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned until hamgr verify web1", wrongBitmap)
-	h.want(4, "backup prune web1 DIR --keep-last 1", "no backup was removed", wrongBitmap)
+	h.want(4, "backup prune web1 DIR --keep-last 1", "no backup can be removed", wrongBitmap)
 	guest := h.status.Protections[0]
 	guest.Mismatch, h.status.Protections = "", nil
 	h.want(0, "backup web1 DIR --keep-last 1", "nothing is pruned, because the alarms of web1 are unknown")
@@ -70,22 +71,38 @@ func TestMismatchAlarmAloneStopsPruning(t *testing.T) {
 	h.want(0, "backup web1 DIR --keep-last 1", "Pruned 3 backups")
 }
 
-func TestOnlyAnUnprotectedGuestIsPrunedAfterAMismatch(t *testing.T) {
-	h, _ := withWrongBitmap(t, new(false))
-	h.want(1, nightlyLine, "could not be raised")
-	h.want(4, "backup prune web1 DIR --keep-last 1", wrongBitmap)
-	for _, c := range []struct {
-		code   string
-		status int
-		exit   int
-	}{{apiv1.CodeFailed, http.StatusInternalServerError, 4}, {apiv1.CodeNotFound, http.StatusNotFound, 0}} {
+func TestPruneRefusesWhileAMismatchIsRecordedOrUnknown(t *testing.T) {
+	const prune = "backup prune web1 DIR --keep-last 1"
+	failing := func(code string, status int) string {
 		cluster := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(c.status)
-			_ = json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure(c.code, "", "no answer")})
+			w.WriteHeader(status)
+			_ = json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure(code, "", "no answer")})
 		}))
-		h.url = cluster.URL
-		h.want(c.exit, "backup prune web1 DIR --keep-last 1")
-		cluster.Close()
+		t.Cleanup(cluster.Close)
+		return cluster.URL
+	}
+	h, _ := withWrongBitmap(t, new(false))
+	cluster, unprotected := h.url, failing(apiv1.CodeNotFound, http.StatusNotFound)
+	h.url = unprotected
+	h.want(0, prune, "Removed 0")
+	h.url = failing(apiv1.CodeFailed, http.StatusInternalServerError)
+	h.want(1, prune, "alarms of web1 are unknown")
+
+	for url, pruned := range map[string]bool{"": true, "http://127.0.0.1:1": false} { // No daemon is listening.
+		var out bytes.Buffer
+		args := []string{"--url=" + url, "backup", "prune", "web1", h.dir, "--keep-last", "1"}
+		if url == "" {
+			args[0] = "--socket=" + t.TempDir() + "/missing"
+		}
+		if code := run(t.Context(), args, &out, &out); (code == 0) != pruned || !strings.Contains(out.String(), "are unknown") {
+			t.Errorf("%q: got exit code %d and %q", url, code, &out)
+		}
+	}
+
+	h.url = cluster
+	h.want(1, nightlyLine, "could not be raised")
+	for _, h.url = range []string{cluster, unprotected} {
+		h.want(4, prune, wrongBitmap)
 	}
 }
 
