@@ -33,6 +33,10 @@ type site struct {
 	frames, requests int
 	cleared          time.Time
 	watchers         int
+	clones           int // further guests like g1
+	broadcasts       int
+	listens          int  // requests to listen for a broadcast
+	filtered         bool // the switches drop probes, but not broadcasts
 }
 
 type fakeHost struct {
@@ -45,6 +49,8 @@ type fakeHost struct {
 	uplink     hostnet.Uplink
 	readErr    error
 	libvirtErr error
+	listenErr  error
+	island     int  // frames pass only between hosts with the same number
 	deaf, mute bool // its port drops incoming or outgoing frames
 	starved    bool // its process answers nothing
 	serving    bool // clients reach its guests
@@ -93,7 +99,14 @@ func (s *site) do(change func()) {
 
 func (s *site) state() core.State {
 	state := core.State{Nodes: map[string]core.Node{}, Parts: map[string][]core.PartRecord{}}
-	s.do(func() { state.Protections = map[string]core.Protection{"g1": s.g1} })
+	s.do(func() {
+		state.Protections = map[string]core.Protection{"g1": s.g1}
+		for i := range s.clones {
+			clone := s.g1
+			clone.Domain = fmt.Sprint("clone", i)
+			state.Protections[clone.Domain] = clone
+		}
+	})
 	var cleared time.Time
 	s.do(func() { cleared = s.cleared })
 	for _, h := range s.hosts {
@@ -119,7 +132,30 @@ func (s *site) host(n core.Node) hosts.Host {
 			return apiv1.NetworkProbeReply{}, ctx.Err()
 		}
 		return monitor.ProbeNetwork(ctx, q)
+	}, CompareBridges: func(_ context.Context, q apiv1.BridgeCheck) (problems []string, err error) {
+		s.do(func() {
+			s.listens++
+			h := s.hosts[n.Name[1]-'1']
+			if err = h.listenErr; err == nil && !s.hosts[q.Host[1]-'1'].reaches(h) {
+				problems = []string{fmt.Sprint(h.name, " misses ", q.Bridges[0].Name, " ", q.Hear && q.Backup)}
+			}
+		})
+		return problems, err
 	}}
+}
+
+func (h *fakeHost) reaches(other *fakeHost) bool {
+	return !h.mute && !other.deaf && h.island == other.island
+}
+
+func (h *fakeHost) broadcast(_ context.Context, nics []hostnet.NIC) (bridges []apiv1.Bridge, err error) {
+	h.site.do(func() {
+		h.site.broadcasts++
+		if err = h.readErr; nics[0].Tap != "gone" {
+			bridges = []apiv1.Bridge{{Name: nics[0].Bridge}}
+		}
+	})
+	return bridges, err
 }
 
 // healths returns the health of each host's first part, or "-" if it has none.
@@ -149,13 +185,17 @@ func (s *site) stays(d time.Duration, want string) {
 func (h *fakeHost) start() {
 	log := slog.New(slog.DiscardHandler)
 	m := New(Config{Node: h.name, State: h.site.state, Host: h.site.host, Health: &h.table, Log: log})
-	m.newDevices = func() devices { return devices{h.readUplink, h.openWire, h.watchClients, h.overhears} }
+	m.newDevices = h.devices
 	h.site.do(func() { h.monitor = m })
 
 	ctx, cancel := context.WithCancel(h.site.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { m.Run(ctx, h) })
 	h.stop = func() { cancel(); running.Wait() }
+}
+
+func (h *fakeHost) devices() devices {
+	return devices{h.readUplink, h.openWire, h.watchClients, h.overhears, h.broadcast}
 }
 
 func (h *fakeHost) setUplink(u hostnet.Uplink) { h.site.do(func() { h.uplink = u }) }
@@ -189,7 +229,7 @@ func (h *fakeHost) openWire(at hostnet.Access) (wire, error) {
 	if at.Index < 0 {
 		return nil, errors.New("no such device")
 	}
-	w := &fakeWire{host: h, counts: map[apiv1.ProbeAddress]uint64{}}
+	w := &fakeWire{host: h, counts: map[apiv1.ProbeAddress]uint64{}, replies: map[apiv1.ProbeAddress]uint64{}}
 	h.site.do(func() {
 		h.site.tokens++
 		w.own = apiv1.ProbeAddress{MAC: h.name, Token: h.site.tokens}
@@ -231,7 +271,7 @@ type fakeWire struct {
 	own      apiv1.ProbeAddress
 	counts   map[apiv1.ProbeAddress]uint64
 	requests []apiv1.ProbeAddress
-	replies  uint64
+	replies  map[apiv1.ProbeAddress]uint64
 }
 
 func (w *fakeWire) address() apiv1.ProbeAddress { return w.own }
@@ -242,21 +282,21 @@ func (w *fakeWire) send(to apiv1.ProbeAddress, kind probeKind) {
 	s.do(func() {
 		s.frames++
 		switch other := s.wires[to]; {
-		case other == nil, w.host.mute, other.host.deaf:
+		case other == nil, s.filtered, !w.host.reaches(other.host):
 		case kind == counted:
 			other.counts[w.own]++
 		case kind == echoRequest:
 			other.requests = append(other.requests, w.own)
 		default:
-			other.replies++
+			other.replies[w.own]++
 		}
 	})
 }
 
-func (w *fakeWire) echoes() (replies uint64) {
+func (w *fakeWire) echoes(sender apiv1.ProbeAddress) (replies uint64) {
 	var waiting []apiv1.ProbeAddress
 	w.host.site.do(func() {
-		if replies = w.replies; !w.host.starved {
+		if replies = w.replies[sender]; !w.host.starved {
 			waiting, w.requests = w.requests, nil
 		}
 	})
@@ -282,7 +322,7 @@ type stubWire struct {
 
 func (*stubWire) address() apiv1.ProbeAddress                   { return ownAddress }
 func (w *stubWire) send(apiv1.ProbeAddress, probeKind)          { w.sent++ }
-func (w *stubWire) echoes() uint64                              { return w.replies }
+func (w *stubWire) echoes(apiv1.ProbeAddress) uint64            { return w.replies }
 func (w *stubWire) received(apiv1.ProbeAddress) (uint64, error) { return 0, w.err }
 func (*stubWire) close()                                        {}
 
@@ -291,7 +331,7 @@ func idleWorker() (*worker, *fakeHost) {
 	h := &fakeHost{site: &site{wires: map[apiv1.ProbeAddress]*fakeWire{}}, name: "h1", uplink: plugged}
 	return &worker{
 		Config:  &Config{Node: h.name, State: h.site.state, Health: &h.table, Log: slog.New(slog.DiscardHandler)},
-		devices: devices{h.readUplink, h.openWire, h.watchClients, h.overhears},
+		devices: h.devices(),
 		name:    "br0", bridge: "br0", device: "eth1", users: users{macs: []net.HardwareAddr{guestMAC}},
 	}, h
 }

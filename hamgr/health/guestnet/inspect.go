@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 )
 
 const (
@@ -19,6 +20,7 @@ const (
 type attachment struct {
 	networks   []string
 	macs       map[string][]net.HardwareAddr // by network
+	nics       map[string]hostnet.NIC        // by network, limited to its VLAN
 	generation uint64
 	readAt     time.Time
 }
@@ -32,12 +34,15 @@ func (m *Monitor) inspectGuests(ctx context.Context, libvirt Libvirt) {
 	m.mu.Unlock()
 
 	for guest, p := range protections {
-		running := p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected
 		fresh := known[guest].generation == p.Generation && time.Since(known[guest].readAt) < refreshInterval
-		if p.Primary == m.Node && running && !p.Function && !fresh {
+		if p.Primary == m.Node && running(p) && !p.Function && !fresh {
 			m.inspectGuest(ctx, libvirt, p)
 		}
 	}
+}
+
+func running(p core.Protection) bool {
+	return p.Phase == core.Solo || p.Phase == core.Syncing || p.Phase == core.Protected
 }
 
 func (m *Monitor) inspectGuest(ctx context.Context, libvirt Libvirt, p core.Protection) {
@@ -49,9 +54,10 @@ func (m *Monitor) inspectGuest(ctx context.Context, libvirt Libvirt, p core.Prot
 		return
 	}
 
-	macs := map[string][]net.HardwareAddr{}
+	macs, byNetwork := map[string][]net.HardwareAddr{}, map[string]hostnet.NIC{}
 	for i, nic := range nics {
 		for _, name := range networksOf(nics[i : i+1]) {
+			byNetwork[name] = limitToVLAN(nic, parseNetwork(name).vlan)
 			if mac, err := net.ParseMAC(nic.MAC); err == nil {
 				macs[name] = append(macs[name], mac)
 			}
@@ -61,6 +67,6 @@ func (m *Monitor) inspectGuest(ctx context.Context, libvirt Libvirt, p core.Prot
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.attached[p.Domain] = attachment{
-		networks: networksOf(nics), macs: macs, generation: p.Generation, readAt: time.Now(),
+		networks: networksOf(nics), macs: macs, nics: byNetwork, generation: p.Generation, readAt: time.Now(),
 	}
 }

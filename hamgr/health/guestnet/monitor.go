@@ -7,14 +7,15 @@
 //	inspect.go  asks libvirt for the networks of the local guests
 //	worker.go   samples the link of one network, and publishes its health
 //	probes.go   exchanges frames with other hosts, to find a port that has a link but does not forward
+//	paths.go    finds out whether the guests' backup hosts, or any others, share the network
 //	socket.go   sends and counts those frames
 //	clients.go  weighs the guests' real traffic, and decides which guests are harmed
 //	acks.go     observes that traffic in the kernel
 //	rawread.go  reads raw sockets without blocking
 //	judge.go    turns samples and probes into a health, without I/O
 //
-// Monitor.Run owns all goroutines. Links, probes and calls to libvirt have separate ones, so that neither a slow host
-// nor a hung libvirt delays the report of a lost link.
+// Monitor.Run owns all goroutines. Links, probes, paths and calls to libvirt have separate ones, so that neither a slow
+// host nor a hung libvirt delays the report of a lost link.
 package guestnet
 
 import (

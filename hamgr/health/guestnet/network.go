@@ -65,3 +65,13 @@ func networksOf(nics []hostnet.NIC) (names []string) {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
+
+// limitToVLAN returns an interface as if it had only one of its VLANs. A trunk may list VLANs that no switch carries,
+// so only its main VLAN sends broadcasts. For the others, a backup host just checks its own uplink.
+func limitToVLAN(nic hostnet.NIC, vlan int) hostnet.NIC {
+	nic.Filtered = nic.Filtered || vlan != nic.Port.VLANs()[0]
+	if nic.Port.Trunk = ""; vlan != nic.Port.VLAN {
+		nic.Port = hostnet.Port{Trunk: strconv.Itoa(vlan)}
+	}
+	return nic
+}

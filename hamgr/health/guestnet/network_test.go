@@ -24,6 +24,23 @@ func TestNetworksOf(t *testing.T) {
 	}
 }
 
+func TestLimitToVLAN(t *testing.T) {
+	type port = hostnet.Port
+	for _, c := range []struct {
+		vlan      int
+		nic, want hostnet.NIC
+	}{
+		{0, hostnet.NIC{Filtered: true}, hostnet.NIC{Filtered: true}},
+		{20, hostnet.NIC{Port: port{VLAN: 20, Trunk: "30"}}, hostnet.NIC{Port: port{VLAN: 20}}},
+		{20, hostnet.NIC{Port: port{Trunk: "20,30"}}, hostnet.NIC{Port: port{Trunk: "20"}}},
+		{30, hostnet.NIC{Port: port{VLAN: 20, Trunk: "30"}}, hostnet.NIC{Port: port{Trunk: "30"}, Filtered: true}},
+	} {
+		if got := limitToVLAN(c.nic, c.vlan); got != c.want {
+			t.Errorf("VLAN %d of %+v: got %+v, want %+v", c.vlan, c.nic, got, c.want)
+		}
+	}
+}
+
 func FuzzParseNetwork(f *testing.F) {
 	f.Add("br0", false, uint16(0))
 	f.Add("vlan20", true, uint16(0))

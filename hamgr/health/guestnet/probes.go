@@ -63,7 +63,7 @@ func (w *worker) echo() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if w.wire == nil || w.partner.MAC == "" || w.wire.echoes() == w.echoes {
+	if w.wire == nil || w.partner.MAC == "" || w.wire.echoes(w.partner) == w.echoes {
 		w.partner = apiv1.ProbeAddress{}
 		return false
 	}
@@ -84,7 +84,7 @@ func (w *worker) surveyIsDue() bool {
 func (w *worker) conclude(result outcome) {
 	if result == connected {
 		w.successes++
-		w.unconnected, w.echoes = 0, w.wire.echoes()
+		w.unconnected, w.echoes = 0, w.wire.echoes(w.partner)
 		w.wire.send(w.partner, echoRequest)
 	}
 

@@ -14,10 +14,11 @@ import (
 
 func TestHealthyHostsSendFewFramesAndNoRequests(t *testing.T) {
 	simulate(t, 5, func(s *site) {
+		time.Sleep(pathInterval)
 		s.do(func() { s.frames, s.requests = 0, 0 })
 		s.stays(time.Minute, allHealthy+" healthy healthy")
 		s.do(func() {
-			if limit := 5 * 2 * 61; s.frames > limit || s.requests > 0 {
+			if limit := 2 * (5*61 + 7); s.frames > limit || s.requests > 0 {
 				s.t.Errorf("got %d frames and %d requests, want at most %d and none", s.frames, s.requests, limit)
 			}
 		})
@@ -55,7 +56,7 @@ func TestTwoHostsDoNotGuess(t *testing.T) {
 		s.do(func() { s.requests = 0 })
 		time.Sleep(time.Minute)
 		s.do(func() {
-			if want := 2 * 60 / slowSurveyEvery; s.requests != want {
+			if want := 2*60/slowSurveyEvery + int(time.Minute/pathInterval); s.requests != want {
 				s.t.Errorf("got %d requests in a minute, want %d", s.requests, want)
 			}
 		})

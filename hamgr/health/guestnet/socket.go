@@ -36,8 +36,8 @@ const (
 type wire interface {
 	address() apiv1.ProbeAddress
 	send(to apiv1.ProbeAddress, kind probeKind)
-	// echoes answers the waiting echo requests, and returns the number of echo replies so far.
-	echoes() uint64
+	// echoes answers the waiting echo requests, and returns the number of echo replies from a sender so far.
+	echoes(from apiv1.ProbeAddress) uint64
 	// received counts all probes of a sender that have reached the kernel, so a slow process loses none.
 	received(from apiv1.ProbeAddress) (uint64, error)
 	close()
@@ -45,13 +45,18 @@ type wire interface {
 
 // socket implements wire. Its random token tells it apart from the sockets of other VLANs and of earlier processes.
 type socket struct {
-	conn    *packet.Conn
-	mac     net.HardwareAddr
-	index   int
-	tag     int
-	token   uint32
-	counts  map[uint32]uint64 // by the sender's token
-	replies uint64
+	conn   *packet.Conn
+	mac    net.HardwareAddr
+	index  int
+	tag    int
+	token  uint32
+	counts map[source]uint64
+}
+
+// source identifies the probes of one kind from the socket with a token.
+type source struct {
+	token uint32
+	kind  probeKind
 }
 
 func openSocket(at hostnet.Access) (wire, error) {
@@ -59,7 +64,7 @@ func openSocket(at hostnet.Access) (wire, error) {
 	if err != nil {
 		return nil, fmt.Errorf("parse the address of device %d: %w", at.Index, err)
 	}
-	s := &socket{mac: mac, index: at.Index, tag: at.Tag, token: rand.Uint32(), counts: map[uint32]uint64{}}
+	s := &socket{mac: mac, index: at.Index, tag: at.Tag, token: rand.Uint32(), counts: map[source]uint64{}}
 
 	filter, err := bpf.Assemble([]bpf.Instruction{ // The kernel has already removed any VLAN tag.
 		bpf.LoadAbsolute{Off: typeOffset, Size: 2},
@@ -114,12 +119,12 @@ func (s *socket) received(from apiv1.ProbeAddress) (uint64, error) {
 	if err := s.drain(); err != nil {
 		return 0, fmt.Errorf("receive probes: %w", err)
 	}
-	return s.counts[from.Token], nil
+	return s.counts[source{from.Token, counted}], nil
 }
 
-func (s *socket) echoes() uint64 {
+func (s *socket) echoes(from apiv1.ProbeAddress) uint64 {
 	_ = s.drain() // A missing echo only starts a closer examination.
-	return s.replies
+	return s.counts[source{from.Token, echoReply}]
 }
 
 // drain handles the frames that are waiting in the kernel.
@@ -128,14 +133,12 @@ func (s *socket) drain() error {
 		clear(s.counts)
 	}
 	return readWaiting(s.conn, frameSize, func(frame []byte) {
-		switch sender := binary.BigEndian.Uint32(frame[senderOffset:]); probeKind(frame[kindOffset]) {
-		case counted:
-			s.counts[sender]++
+		switch from := (source{binary.BigEndian.Uint32(frame[senderOffset:]), probeKind(frame[kindOffset])}); from.kind {
+		case counted, echoReply:
+			s.counts[from]++
 		case echoRequest:
 			mac := net.HardwareAddr(frame[sourceOffset:typeOffset])
-			s.send(apiv1.ProbeAddress{MAC: mac.String(), Token: sender}, echoReply)
-		case echoReply:
-			s.replies++
+			s.send(apiv1.ProbeAddress{MAC: mac.String(), Token: from.token}, echoReply)
 		}
 	})
 }

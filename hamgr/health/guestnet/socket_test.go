@@ -40,7 +40,7 @@ func TestProbesBetweenBridges(t *testing.T) {
 
 			check.Until(t, "an echo returns", func() bool {
 				b.send(a.address(), echoRequest)
-				return a.echoes() == 0 && b.echoes() > 0
+				return a.echoes(b.address()) == 0 && b.echoes(a.address()) > 0
 			})
 			b.send(apiv1.ProbeAddress{MAC: "00:00:00:00:00:00:00:01"}, counted)
 			b.send(a.address(), counted)
@@ -131,10 +131,10 @@ func TestShortFrameInheritsNothingFromThePreviousOne(t *testing.T) {
 		check.Must(t, err)
 	}
 	check.Until(t, "both frames arrive", func() bool {
-		replies := s.echoes()
-		return replies+s.counts[0] == 2
+		replies := s.echoes(apiv1.ProbeAddress{})
+		return replies+s.counts[source{}] == 2
 	})
-	if got := s.echoes(); got != 1 {
+	if got := s.echoes(apiv1.ProbeAddress{}); got != 1 {
 		t.Errorf("got %d replies, want 1", got)
 	}
 }
@@ -143,7 +143,7 @@ func TestRememberedSendersAreLimited(t *testing.T) {
 	s, _ := socketOnTap(bridge.NewHost(t), 0)
 	for senders, want := range map[uint32]uint64{maxBacklog: 1, maxBacklog + 1: 0} {
 		for token := range senders {
-			s.counts[token] = 1
+			s.counts[source{token: token}] = 1
 		}
 		if got, err := s.received(apiv1.ProbeAddress{}); got != want || err != nil {
 			t.Errorf("%d senders: got %d probes and %v, want %d", senders, got, err, want)

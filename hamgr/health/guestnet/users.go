@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 )
 
 // users are the guests that depend on a network of this host, in alphabetical order.
@@ -13,9 +14,24 @@ type users struct {
 	guests, replicas []string
 	macs             []net.HardwareAddr // of the guests' interfaces in this network
 	owners           []string           // the guest of each of macs
+	nic              hostnet.NIC        // of a running guest, from which broadcasts are sent; zero if there is none
+	backups          []string           // the backup host of each running guest that has one, in no order
 }
 
 func (u users) none() bool { return len(u.guests)+len(u.replicas) == 0 }
+
+// addInterface notes a local guest's interface, if the guest is running. It prefers one that can send broadcasts.
+func (u *users) addInterface(p core.Protection, nic hostnet.NIC) {
+	if !running(p) {
+		return
+	}
+	if u.nic.Bridge == "" || u.nic.Filtered {
+		u.nic = nic
+	}
+	if p.Phase != core.Solo {
+		u.backups = append(u.backups, p.Backup)
+	}
+}
 
 // wantedNetworks returns the networks that a host must follow, with their users on that host. These are the networks of
 // all protected guests, and those that have failed on any host, which needs the others' probes to recover.
@@ -49,6 +65,7 @@ func wantedNetworks(s core.State, host string, attached map[string]attachment) m
 			switch host {
 			case p.Primary:
 				u.guests = append(u.guests, guest)
+				u.addInterface(p, attached[guest].nics[name])
 				for _, mac := range attached[guest].macs[name] {
 					u.macs, u.owners = append(u.macs, mac), append(u.owners, guest)
 				}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 )
 
 // wantUsers compares the guests and the replicas of br0 on each host.
@@ -34,6 +35,18 @@ func TestUsersFollowAMoveWithoutLibvirt(t *testing.T) {
 		})
 		s.wantUsers(time.Second, "[{[] []} {[g1] []} {[] [g1]}]")
 	})
+}
+
+func TestBroadcastsUseARunningGuestWithoutAFilter(t *testing.T) {
+	var u users
+	for _, phase := range []core.Phase{core.Off, core.Syncing, core.Solo, core.Protected} {
+		var p core.Protection
+		p.Phase, p.Backup = phase, string(phase)
+		u.addInterface(p, hostnet.NIC{Bridge: string(phase), Filtered: phase == core.Syncing})
+	}
+	if got, want := fmt.Sprint(u.nic.Bridge, u.backups), "solo[syncing protected]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }
 
 func TestOnlyTheGuestsHostNamesItsNetworks(t *testing.T) {

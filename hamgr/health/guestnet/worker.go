@@ -39,6 +39,7 @@ type worker struct {
 	exchanges   map[string]exchange // by host, if the last round was a survey
 	unconnected int                 // rounds since probes last passed, or since the link came back
 	successes   uint64              // rounds in which probes have passed
+	paths       map[string]path     // by host; only testPaths changes it
 
 	clients  clients              // nil without a link or without guests
 	watched  string               // the uplinks and addresses for which it was opened
@@ -56,10 +57,11 @@ type devices struct {
 	openWire     func(hostnet.Access) (wire, error)
 	watchClients func(uplinks string, macs []net.HardwareAddr) (clients, error)
 	overhears    func(uplinks string, vlan int, macs []string) bool
+	broadcast    func(context.Context, []hostnet.NIC) ([]apiv1.Bridge, error)
 }
 
 func kernelDevices() devices {
-	return devices{new(hostnet.UplinkReader).Read, openSocket, watchAcks, hasLearned}
+	return devices{new(hostnet.UplinkReader).Read, openSocket, watchAcks, hasLearned, hostnet.Probe}
 }
 
 // startWorker starts following a network, beginning with what this host has last reported about it.
@@ -81,6 +83,7 @@ func startWorker(ctx context.Context, c *Config, d devices, libvirt Libvirt, nam
 	}
 	running.Go(func() { every(ctx, sampleInterval, func() { w.sample(ctx) }) })
 	running.Go(func() { every(ctx, roundInterval, func() { w.probe(ctx) }) })
+	running.Go(func() { every(ctx, pathInterval, func() { w.testPaths(ctx) }) })
 
 	w.stop = func() {
 		cancel()
@@ -136,7 +139,7 @@ func (w *worker) sample(ctx context.Context) {
 
 	w.connect(uplink.Access)
 	if w.wire != nil {
-		w.wire.echoes() // Other hosts expect their replies within a round.
+		w.wire.echoes(w.partner) // Other hosts expect their replies within a round.
 	}
 
 	w.device = cmp.Or(uplink.Device, w.device)

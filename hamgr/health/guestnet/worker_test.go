@@ -157,7 +157,7 @@ func TestSampleAnswersEchoRequests(t *testing.T) {
 	asker, _ := h.openWire(plugged.Access)
 	asker.send(w.wire.address(), echoRequest)
 	w.sample(t.Context())
-	if got := asker.echoes(); got != 1 {
+	if got := asker.echoes(w.wire.address()); got != 1 {
 		t.Errorf("got %d replies, want 1", got)
 	}
 }

@@ -112,6 +112,7 @@ func (h *host) Start(n *serve.Node, runTask serve.Parts) (hosts.Host, error) {
 	networks := guestnet.New(guestnet.Config{
 		Node: h.cfg.Node, State: n.State, Host: n.Host, Health: &n.Health, Log: h.log,
 	})
+	localNode.Networks = networks.Findings
 	runTask("agent", func(ctx context.Context) error {
 		connectCtx, cancel := context.WithTimeout(ctx, libvirtTimeout)
 		defer cancel()

@@ -106,7 +106,11 @@ func (p probeTarget) reachedElsewhere(ctx context.Context, o core.Protection) bo
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Probe.Timeout+margin)
 	defer cancel()
-	answers := askOtherHosts(p.node, func(h hosts.Host) (struct{}, error) { return struct{}{}, h.Probe(ctx, o.Probe) })
+	s := p.node.Cluster.State()
+	others := slices.DeleteFunc(s.Hosts(), func(name string) bool { return name == p.node.Name })
+	answers := hosts.Ask(others, func(name string) (struct{}, error) {
+		return struct{}{}, p.node.Host(s.Nodes[name]).Probe(ctx, o.Probe)
+	})
 	for name := range answers {
 		p.log.Warn("the guest is not reset, because its probe fails only from this host", "succeeds_from", name)
 	}

@@ -10,41 +10,32 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/hostnet"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
-const (
-	// reachInterval is how often the guest's connection to the network is checked.
-	reachInterval = 5 * time.Second
-	// broadcastTestInterval is how often the other hosts are asked to listen for test packets, as long as the guest has
-	// received nothing.
-	broadcastTestInterval = 30 * time.Second
-	// broadcastTestTimeout bounds the wait for their replies.
-	broadcastTestTimeout = 20 * time.Second
-)
+// reachInterval is how often the guest's connection to the network is checked.
+const reachInterval = 5 * time.Second
 
-// Reachability notices when a guest is cut off from its network.
+// Reachability notices when a guest is cut off from its network, or would be after a failover. It examines only the
+// guest's own interfaces. Package guestnet tests the networks, once for all guests.
 type Reachability struct {
 	node    *node.Node
 	domain  string
 	log     *slog.Logger
 	problem atomic.Value // a string; empty if no problem is known
 	unknown atomic.Bool  // the last check could not be completed
-
-	backup    backupNetwork
-	namedNICs func(context.Context) ([]virt.NIC, error)
+	backup  atomic.Pointer[backupFinding]
 }
+
+// backupFinding says why the guest would be unreachable on a host. problem is empty if no reason is known.
+type backupFinding struct{ host, problem string }
 
 // NewReachability returns the network check of a guest.
 func NewReachability(host *node.Node, guest string, log *slog.Logger) *Reachability {
-	r := &Reachability{node: host, domain: guest, log: log}
-	r.namedNICs = r.inspectNICs
-	return r
+	return &Reachability{node: host, domain: guest, log: log}
 }
 
 // Run checks that the guest is connected to its network, for as long as it runs on this host. It repairs
@@ -65,7 +56,7 @@ func (r *Reachability) Run(ctx context.Context) {
 			continue
 		}
 
-		now, err := r.checkReach(ctx, &w, o.Generation)
+		now, err := r.checkReach(ctx, &w, o)
 		switch {
 		case err != nil:
 			r.log.Debug("could not check whether the guest is reachable", "err", err)
@@ -74,9 +65,6 @@ func (r *Reachability) Run(ctx context.Context) {
 		}
 
 		last = now
-		if err == nil && now == "" { // Otherwise the probes would not leave this host.
-			r.checkBackupHost(ctx, o, w.NICs, time.Now())
-		}
 	}
 }
 
@@ -84,9 +72,7 @@ func (r *Reachability) Run(ctx context.Context) {
 type reachWatch struct {
 	hostnet.Reach        // its Guest is empty until the first check
 	generation    uint64 // the generation in which the interfaces were listed
-	confirmed     bool   // another host has received a test packet, or the guest has received traffic
-	problem       string // why the last broadcast test failed
-	lastTest      time.Time
+	confirmed     bool   // the guest's networks have led out of this host, or the guest has received traffic
 
 	disabled map[string]bool // the links that were down when the interfaces were listed
 	failing  bool            // the last check found a problem, which a changed definition may explain
@@ -98,10 +84,10 @@ func (w *reachWatch) close() {
 }
 
 // checkReach returns the reason why the guest is unreachable, or "" if none is known.
-func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation uint64) (_ string, err error) {
+func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, p core.Protection) (_ string, err error) {
 	defer func() { r.unknown.Store(err != nil) }()
 	disabled := virt.DisabledLinks(r.domain)
-	if w.Guest == "" || w.generation != generation || w.failing || !maps.Equal(w.disabled, disabled) {
+	if w.Guest == "" || w.generation != p.Generation || w.failing || !maps.Equal(w.disabled, disabled) {
 		ask, cancel := context.WithTimeout(ctx, inspectTimeout)
 		defer cancel()
 		nics, err := r.node.Libvirt.ConnectedNICs(ask, r.domain)
@@ -110,42 +96,20 @@ func (r *Reachability) checkReach(ctx context.Context, w *reachWatch, generation
 		}
 		if w.Guest == "" || !slices.Equal(w.NICs, nics) {
 			w.close()
-			w.Reach, w.lastTest = hostnet.Reach{Guest: r.domain, NICs: nics, Links: r.node.Links}, time.Now()
+			w.Reach = hostnet.Reach{Guest: r.domain, NICs: nics, Links: r.node.Links}
 		}
-		w.generation, w.disabled = generation, disabled
+		w.generation, w.disabled = p.Generation, disabled
 	}
 
 	now, err := w.Look(ctx, disabled)
 	w.failing = now != ""
-	switch {
-	case err != nil || now != "":
+	found := r.node.Networks(r.domain, p.Backup)
+	r.backup.Store(&backupFinding{p.Backup, found.Backup})
+	w.confirmed = w.confirmed || found.Heard || w.Proven()
+	if w.confirmed {
 		return now, err
-	case w.Proven():
-		w.confirmed, w.problem = true, ""
-	case !w.confirmed && time.Since(w.lastTest) >= broadcastTestInterval:
-		w.confirmed, w.problem = r.testBroadcasts(ctx, w.NICs)
-		w.lastTest = time.Now()
 	}
-	return w.problem, nil
-}
-
-// testBroadcasts sends test packets on the guest's bridges, and asks the other hosts whether they receive them. If none
-// does, it describes the problem. Hosts that lack such a bridge or do not respond are ignored.
-func (r *Reachability) testBroadcasts(ctx context.Context, nics []virt.NIC) (confirmed bool, problem string) {
-	ctx, cancel := context.WithTimeout(ctx, broadcastTestTimeout)
-	defer cancel()
-	bridges, err := hostnet.Probe(context.WithoutCancel(ctx), nics)
-	if err != nil || len(bridges) == 0 {
-		return false, ""
-	}
-	q := apiv1.BridgeCheck{Host: r.node.Name, Bridges: bridges, Hear: true}
-	problems := askOtherHosts(r.node, func(h hosts.Host) ([]string, error) { return h.CompareBridges(ctx, q) })
-	unreached := slices.Sorted(maps.Keys(problems))
-	confirmed = slices.ContainsFunc(unreached, func(name string) bool { return len(problems[name]) == 0 })
-	if confirmed || len(unreached) == 0 {
-		return confirmed, ""
-	}
-	return false, hostnet.Unheard(bridges, unreached)
+	return cmp.Or(now, found.Unheard), err
 }
 
 // hostFault describes a failed network that the guest or its replica uses on a host, or returns "". The cluster reports
@@ -164,6 +128,14 @@ func (r *Reachability) hostFault(host string) string {
 func (r *Reachability) Problem() string {
 	if why, _ := r.problem.Load().(string); why != "" && r.hostFault(r.node.Name) == "" {
 		return "on " + r.node.Name + ", " + why
+	}
+	return ""
+}
+
+// BackupProblem returns why the guest would be unreachable after a failover to a host, or "" if no reason is known.
+func (r *Reachability) BackupProblem(host string) string {
+	if f := r.backup.Load(); f != nil && f.host == host && f.problem != "" && r.hostFault(host) == "" {
+		return "a failover to " + host + " " + f.problem
 	}
 	return ""
 }

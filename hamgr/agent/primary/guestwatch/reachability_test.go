@@ -1,69 +1,38 @@
 package guestwatch
 
 import (
-	"context"
-	"errors"
 	"log/slog"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
-	"github.com/hamgr/hamgr/hamgr/hosts"
-	"github.com/hamgr/hamgr/hamgr/hosts/hoststest"
+	"github.com/hamgr/hamgr/hamgr/health/guestnet"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// other is another host that listens for test packets.
-type other struct {
-	hears func(apiv1.BridgeCheck) ([]string, error)
-}
-
-func (o *other) CompareBridges(_ context.Context, q apiv1.BridgeCheck) ([]string, error) {
-	return o.hears(q)
-}
-
-// TestAskOthers checks that a guest counts as cut off only if no other host receives the test packets from its bridge.
-// Hosts that cannot tell are ignored.
-func TestAskOthers(t *testing.T) {
-	host := bridge.NewHost(t)
-	host.Bridge("br0")
-	host.Tap("vnet0", "br0")
-
-	nodes := map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}, "h3": {Name: "h3"}, "w": {Name: "w", Witness: true}}
-	r := NewReachability(newNode(core.State{Nodes: nodes}), "g1", slog.New(slog.DiscardHandler))
-	for _, c := range []struct {
-		what      string
-		h2        []string
-		h3        error
-		confirmed bool
-		want      string
+func TestGuestReadsTheFindingsOfItsNetworks(t *testing.T) {
+	bridge.NewHost(t)
+	r := NewReachability(newNode(core.State{}), "g1", slog.New(slog.DiscardHandler))
+	w := reachWatch{Guest: "g1"}
+	var p core.Protection
+	p.Backup = "h2"
+	for _, step := range []struct {
+		found       guestnet.Findings
+		own, backup string
 	}{
-		{"h2 hears it", nil, errors.New("it has no such bridge"), true, ""},
-		{"h2 does not", []string{"br0"}, errors.New("it has no such bridge"), false, "probes from br0 do not arrive at h2: its bridge br0 has no uplink"},
-		{"h3 alone does", []string{"br0"}, nil, true, ""},
-		{"nobody knows", nil, errors.New("it is older"), false, ""},
+		{guestnet.Findings{Unheard: "no probes"}, "no probes", ""},
+		{guestnet.Findings{Heard: true, Backup: "would fail"}, "", "a failover to h2 would fail"},
+		{guestnet.Findings{Unheard: "no probes"}, "", ""}, // The other hosts may be the ones that have changed.
 	} {
-		r.node.Host = func(host core.Node) hosts.Host {
-			return hoststest.Local(&other{hears: func(q apiv1.BridgeCheck) ([]string, error) {
-				switch {
-				case host.Name == "h3":
-					return nil, c.h3
-				case host.Name != "h2" || !q.Hear || len(q.Bridges) != 1:
-					t.Errorf("got a request to %s: %+v, want h2 to listen on one bridge", host.Name, q)
-				case c.what == "nobody knows":
-					return nil, c.h3
-				}
-				return c.h2, nil
-			}})
+		r.node.Networks = func(guest, backup string) guestnet.Findings {
+			return map[string]guestnet.Findings{"g1 h2": step.found}[guest+" "+backup]
 		}
-		confirmed, why := r.testBroadcasts(t.Context(), []virt.NIC{{Tap: "vnet0", Bridge: "br0"}})
-		if confirmed != c.confirmed || !strings.Contains(why, c.want) || (why == "") != (c.want == "") {
-			t.Errorf("%s: got %v and %q, want %v and %q", c.what, confirmed, why, c.confirmed, c.want)
+		own, err := r.checkReach(t.Context(), &w, p)
+		check.Must(t, err)
+		if backup := r.BackupProblem("h2") + r.BackupProblem("h3"); own != step.own || backup != step.backup {
+			t.Errorf("%+v: got %q and %q, want %q and %q", step.found, own, backup, step.own, step.backup)
 		}
 	}
 }
@@ -87,7 +56,7 @@ func TestFailedCheckRaisesDoubtButNoAlarm(t *testing.T) {
 	r := NewReachability(newNode(core.State{}), "unknown", slog.New(slog.DiscardHandler))
 	r.node.Libvirt = host
 	before := r.Doubt()
-	_, err = r.checkReach(t.Context(), new(reachWatch), 1)
+	_, err = r.checkReach(t.Context(), new(reachWatch), core.Protection{})
 	if before != "" || r.Doubt() == "" || r.Problem() != "" {
 		t.Errorf("got the doubts %q and %q and the problem %q after %v, want only the second doubt",
 			before, r.Doubt(), r.Problem(), err)
@@ -110,20 +79,12 @@ func TestFaultOfAHostIsNotRepeatedForItsGuests(t *testing.T) {
 			parts := map[string][]core.PartRecord{"h1": {{Part: c.part}}, "h2": {{Part: c.part}}}
 			r := NewReachability(newNode(core.State{Parts: parts}), "g1", slog.New(slog.DiscardHandler))
 			r.problem.Store("no carrier")
-			r.backup.reported.Store(&backupFinding{"h2", "no carrier"})
+			r.backup.Store(&backupFinding{"h2", "no carrier"})
 			if own, backup := r.Problem(), r.BackupProblem("h2"); (own == "") != c.hidden || (backup == "") != c.hidden {
 				t.Errorf("got the problems %q and %q, want them hidden: %t", own, backup, c.hidden)
 			}
 			if r.Doubt() == "" {
 				t.Error("got no doubt, want one so that a failing probe does not reset the guest")
-			}
-
-			var o core.Protection
-			o.Backup = "h2"
-			r.checkBackupHost(t.Context(), o, nil, time.Now())
-			clear(parts)
-			if got := r.BackupProblem("h2"); (got == "") != c.hidden {
-				t.Errorf("after the repair: got %q, want it forgotten: %t", got, c.hidden)
 			}
 		})
 	}
