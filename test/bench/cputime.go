@@ -13,28 +13,40 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// programs lists the processes whose CPU time a guest's protection adds to.
-var programs = []string{"hamgr", "qemu-system", "libvirtd"}
-
 const (
 	idleRest = 5 * time.Second // for a cluster that has just begun
 	idleTime = 15 * time.Second
 )
 
-// share is what programs take to run guests on a host, in percent of one core.
-func share(ctx context.Context, hosts ...*lab.Host) (percent float64, err error) {
-	used := func() (all float64) {
+// cpuShares contains CPU times in percent of one core.
+type cpuShares struct {
+	total             float64
+	byHost, byProgram map[string]float64
+}
+
+// cpuDuring measures programs on some hosts.
+func (p *guestLab) cpuDuring(ctx context.Context, d time.Duration, hosts []string, programs ...string) (s cpuShares, err error) {
+	used := func() map[[2]string]float64 {
+		times := map[[2]string]float64{}
 		for _, program := range programs {
-			for _, h := range hosts {
-				ms, e := processorTime(ctx, h, program)
-				all, err = all+ms, errors.Join(err, e)
+			for _, host := range hosts {
+				t, e := processorTime(ctx, p.Host(host), program)
+				times[[2]string{host, program}], err = t, errors.Join(err, e)
 			}
 		}
-		return all
+		return times
 	}
 	from, before := time.Now(), used()
-	err = errors.Join(err, wait.Sleep(ctx, idleTime))
-	return 100 * (used() - before) / float64(time.Since(from).Milliseconds()), err
+	err = errors.Join(err, wait.Sleep(ctx, d))
+	took := ms(time.Since(from))
+	s = cpuShares{byHost: map[string]float64{}, byProgram: map[string]float64{}}
+	for of, after := range used() {
+		percent := 100 * (after - before[of]) / took
+		s.total += percent
+		s.byHost[of[0]] += percent
+		s.byProgram[of[1]] += percent
+	}
+	return s, err
 }
 
 // processorTime is what the processes of a program on a host have had since they were started, in ms (schedstat in proc(5)).

@@ -2,14 +2,24 @@ package main
 
 import (
 	"context"
+	"errors"
+	"flag"
 	"fmt"
+	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
+
+	"github.com/hamgr/hamgr/test/guest/image"
 )
 
-// failover is how soon a cluster acts, and that it does not act without need.
-var failover = section{name: "failover", limit: 40 * time.Minute, run: measureFailover}
+// failover measures how soon a cluster acts, and that it does not act without need. The last three parts measure the
+// steps of an outage for one guest each.
+var failover = inParts("failover", part{"series", measureSeries}, part{"decision", measureDecision},
+	outagesOf("echo", echoOutages), outagesOf("minimal", minimalOutages), outagesOf("debian", debianOutages))
+
+var powerOffs = flag.Int("power-offs", 5, "part decision and section upload: power failures in each lab")
 
 const (
 	hostDeaths = 30
@@ -18,53 +28,68 @@ const (
 	busyFor    = 10 * time.Minute
 )
 
-func measureFailover(ctx context.Context, r *run) error {
-	p, err := r.lab(ctx, 128)
+// measureDecision compares the managers' decision after a power failure, and the later steps of the failover, with the
+// release's. The guest writes to its disk, which the failover has to flush.
+func measureDecision(ctx context.Context, r *run) error {
+	return r.compareLabs(ctx, func(v variant, program string) (costs []cost, err error) {
+		r.say("%s: a guest with a disk", v.name)
+		g, err := r.minimal(ctx, v.name, program, image.Disk{SizeMiB: 64})
+		if err != nil {
+			return nil, err
+		}
+		defer g.Down()
+		measured, err := g.protectAndLosePower(ctx, *powerOffs)
+		for _, step := range []timing{untilDecision, untilResume, firstResponse} {
+			costs = append(costs, cost{name: step.name, unit: "ms", how: step.how, value: median(measured[step])})
+		}
+		return costs, err
+	})
+}
+
+// measureSeries repeats each kind of event many times in one lab.
+func measureSeries(ctx context.Context, r *run) error {
+	g, err := r.minimal(ctx, "", "")
 	if err != nil {
 		return err
 	}
-	defer p.Down()
-	for _, step := range []func(*guestLab, context.Context) error{(*guestLab).hostDeaths, (*guestLab).qemuDeaths, (*guestLab).drains, (*guestLab).busy} {
-		if err := step(p, ctx); err != nil {
-			return fmt.Errorf("%w; logs are in %s/logs", err, p.Out)
+	defer g.Down()
+	for _, step := range []func(context.Context) error{g.hostDeaths, g.qemuDeaths, g.drains, g.busy} {
+		if err := step(ctx); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func (p *guestLab) hostDeaths(ctx context.Context) error {
-	if text, err := p.Hamgr(ctx, "h1", "protect", "g1"); err != nil {
-		return fmt.Errorf("%w: %s", err, text)
+// protectAndLosePower protects the guest, and returns the timings of a number of power failures.
+func (g watchedGuest) protectAndLosePower(ctx context.Context, times int) (timings, error) {
+	_, err := g.Protect(ctx, "h1", g.name)
+	measured := timings{}
+	for i := 0; i < times && err == nil; i++ {
+		err = g.losePower(ctx, measured)
 	}
-	var detect, restore, rest, first []float64
-	leaders := 0.0
-	for i := range hostDeaths {
-		o, err := p.minimal().losePower(ctx, known)
-		if err != nil {
-			return err
-		}
-		p.say("power-off %d of %d: first reply after %.0f ms = detection %.0f + restoring %.1f + the client %.0f", i+1, hostDeaths, o.first, o.detect, o.restore, o.first-o.detect-o.restore)
-		if o.leader {
-			leaders++
-		}
-		detect, restore = append(detect, o.detect), append(restore, o.restore)
-		first, rest = append(first, o.first), append(rest, o.first-o.detect-o.restore)
+	return measured, err
+}
+
+func (g watchedGuest) hostDeaths(ctx context.Context) error {
+	measured, err := g.protectAndLosePower(ctx, hostDeaths)
+	if err != nil {
+		return err
 	}
-	parts := map[string]float64{"detection_p50": median(detect), "restoring_p50": median(restore), "client_p50": median(rest),
-		"detection_p99": quantile(detect, 0.99), "restoring_p99": quantile(restore, 0.99), "client_p99": quantile(rest, 0.99), "leaders_lost": leaders}
-	for _, f := range []Figure{
-		{Name: "power-off to decision, p50", Value: median(detect), How: "to the time in the failover's Raft entry, with the defaults"},
-		{Name: "power-off to decision, p99", Value: quantile(detect, 0.99), How: "the worst but none of so few"},
-		{Name: "power-off to first reply, p50", Value: median(first), Parts: parts,
-			How: "on the TCP connection that was there before, asked every 8 ms on the average; client: what both ends retransmit when"},
-		{Name: "power-off to first reply, p99", Value: quantile(first, 0.99), Parts: parts, How: "the worst but none of so few"},
-	} {
-		f.Unit, f.Samples = "ms", hostDeaths
-		if err := p.Add(f); err != nil {
-			return err
-		}
+	parts := map[string]float64{"leaders_lost": float64(len(measured[withElection]))}
+	for name, step := range map[string]timing{"detection": untilDecision, "restoring": restoring, "client": clientDelay} {
+		parts[name+"_p50"], parts[name+"_p99"] = median(measured[step]), quantile(measured[step], 0.99)
 	}
-	return nil
+	figure := func(name string, value float64, parts map[string]float64, how string) Figure {
+		return Figure{Name: "power-off to " + name, Value: value, Unit: "ms", Samples: hostDeaths, Parts: parts, How: how}
+	}
+	detect, first := measured[untilDecision], measured[firstResponse]
+	return g.Add(
+		figure("decision, p50", median(detect), nil, "to the time in the failover's Raft entry, with the defaults"),
+		figure("decision, p99", quantile(detect, 0.99), nil, "the worst but none of so few"),
+		figure("first reply, p50", median(first), parts,
+			"on the TCP connection that was there before, asked every 8 ms on the average; client: what both ends retransmit when"),
+		figure("first reply, p99", quantile(first, 0.99), parts, "the worst but none of so few"))
 }
 
 // qemuDeaths kills QEMU under the guest; its host lives.
@@ -93,6 +118,80 @@ func (p *guestLab) qemuDeaths(ctx context.Context) error {
 		found = append(found, ms(decided.Sub(time.Unix(0, ns))))
 		p.say("QEMU killed, %d of %d: decision after %.1f ms", i+1, qemuDeaths, found[i])
 	}
-	return p.Add(Figure{Name: "QEMU killed to decision, p50", Value: median(found), Unit: "ms", Samples: len(found),
-		Parts: map[string]float64{"min": quantile(found, 0), "max": quantile(found, 1)}, How: "kill -9 on the primary's host, to the time in the failover's Raft entry"})
+	return p.Add(medianOf("QEMU killed to decision, p50", "ms",
+		"kill -9 on the primary's host, to the time in the failover's Raft entry", found))
+}
+
+// drains drains the guest's host repeatedly.
+func (g watchedGuest) drains(ctx context.Context) error {
+	var gaps, own []float64
+	for i := range drains {
+		before, err := g.protectedAgain(ctx, "h1", 0)
+		if err != nil {
+			return err
+		}
+		gap, samples, err := g.gapOf(ctx, "h1", "sh", "-c", "hamgr drain $0 --yes && hamgr undrain $0", before.Primary)
+		if err != nil {
+			return err
+		}
+		_, running, err := g.LastFailover(ctx, "h1")
+		if err != nil {
+			return err
+		}
+		gaps, own = append(gaps, gap), append(own, ms(firstAfter(samples, running).Sub(running)))
+		g.say("drain %d of %d: longest gap %.0f ms, %.0f of it from the guest running to its answer", i+1, drains, gap, own[i])
+	}
+	return g.Add(Figure{Name: "drain of one VM, longest gap", Value: quantile(gaps, 1), Unit: "ms", Samples: len(gaps),
+		Parts: map[string]float64{"p50": median(gaps), "guest_p50": median(own), "guest_max": quantile(own, 1)},
+		How:   "between two answers on one TCP connection, the worst of all drains; nothing lost. guest: of that, from the guest running to its answer; its emulator translates all code anew, which KVM does not do"})
+}
+
+// busy keeps both cores, or all there are, busy: nobody may be suspected for that.
+func (p *guestLab) busy(ctx context.Context) error {
+	before, err := p.suspicions(ctx)
+	if err != nil {
+		return err
+	}
+	p.say("all cores are busy for %v", busyFor)
+	if err := burn(ctx, busyFor); err != nil {
+		return err
+	}
+	after, err := p.suspicions(ctx)
+	if err != nil {
+		return err
+	}
+	return p.Add(Figure{Name: "false suspicions, all cores busy", Value: after - before, Unit: "", Samples: int(busyFor.Minutes()),
+		How: fmt.Sprintf("in %v with a protected guest, a busy loop at usual priority on each core: how often any of three nodes began to suspect another", busyFor)})
+}
+
+// suspicions is how often any node has begun to suspect another.
+func (p *guestLab) suspicions(ctx context.Context) (n float64, err error) {
+	for _, h := range []string{"h1", "h2", "h3"} {
+		s, err := p.Status(ctx, h)
+		if err != nil {
+			return 0, err
+		}
+		for _, x := range s.Nodes {
+			n += float64(x.Suspicions)
+		}
+	}
+	return n, nil
+}
+
+// burn keeps every core busy for d.
+func burn(ctx context.Context, d time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	var all sync.WaitGroup
+	for range runtime.NumCPU() {
+		all.Go(func() {
+			for ctx.Err() == nil {
+			}
+		})
+	}
+	all.Wait()
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return ctx.Err()
+	}
+	return nil
 }

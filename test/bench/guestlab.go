@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -20,42 +21,40 @@ const (
 	protectLimit = time.Minute
 )
 
-// guestLab is a lab of three hosts with a small guest g1, which starts on h1.
+// guestLab is a cluster of three hosts.
 type guestLab struct {
 	*run
 	*testbed.Bed
 }
 
-// lab starts a guestLab. The caller must take it down.
-func (r *run) lab(ctx context.Context, memoryMiB uint) (*guestLab, error) {
-	return r.labOf(ctx, "", filepath.Join(r.out, fmt.Sprint(memoryMiB)), memoryMiB)
-}
-
-// labOf starts a lab with the given hamgr. An empty program is the current source.
-func (r *run) labOf(ctx context.Context, program, out string, memoryMiB uint, disks ...image.Disk) (*guestLab, error) {
-	r.say("a lab of three hosts, a guest of %d MiB", memoryMiB)
-	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Out: out, Program: program, Programs: []string{outageTool}, Progress: io.Discard,
-	})
+// lab starts a cluster with its logs in a subdirectory, and starts guests on h1. The caller must take it down.
+func (r *run) lab(ctx context.Context, dir string, o testbed.Options, guests ...image.Guest) (*guestLab, error) {
+	o.Hosts, o.Out, o.Progress = 3, filepath.Join(r.out, dir), io.Discard
+	bed, err := testbed.Up(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	p := &guestLab{run: r, Bed: bed}
-	if err := p.startGuest(ctx, memoryMiB, disks); err != nil {
-		bed.Down()
-		return nil, fmt.Errorf("%w; logs are in %s/logs", err, bed.Out)
+	err = bed.WaitCluster(ctx)
+	for _, g := range guests {
+		if err == nil {
+			err = bed.Start(ctx, "h1", g)
+		}
 	}
-	return p, nil
+	if err != nil {
+		bed.Down()
+		return nil, fmt.Errorf("start the lab in %s: %w", bed.Out, err)
+	}
+	return &guestLab{r, bed}, nil
 }
 
-func (p *guestLab) startGuest(ctx context.Context, memoryMiB uint, disks []image.Disk) error {
-	if err := p.WaitCluster(ctx); err != nil {
-		return err
-	}
-	g := testbed.G1(memoryMiB)
+// smallGuest returns g1 with 128 MiB of memory.
+func smallGuest(disks ...image.Disk) image.Guest {
+	g := testbed.G1(128)
 	g.Disks = disks
-	return p.Start(ctx, "h1", g)
+	return g
 }
+
+func guestAddress() string { return strings.Split(testbed.G1(0).IP, "/")[0] }
 
 // protectedAgain waits until g1 is protected in a generation after the given one.
 func (p *guestLab) protectedAgain(ctx context.Context, ask string, after uint64) (apiv1.ProtectionStatus, error) {

@@ -2,7 +2,7 @@
 // runs in a lab, written to out/bench/<section>.json and shown as a table. A figure that
 // could not be measured is an error. So are lost data, and a regression against the release.
 //
-// Start with section.go. Most files begin with the name of their section, such as overhead or outage.
+// Start with section.go. Most files begin with the name of their section, such as overhead or failover.
 //
 //	labs and guests  guestlab.go, guestonhost.go, watchedguest.go, debian.go
 //	statistics       numbers.go, interval.go
@@ -30,8 +30,8 @@ import (
 // sections are all there are, in the order in which they run.
 var sections = []section{
 	sites,
-	overhead, sustained, largeGuest, failover, decision, uploadRecovery, hosts, idleGuests, density, scale, annexes, backups,
-	incrementals, snapshots, idleDaemons, reprotect, plannedDrains, crowdedDrain, outages, diskSpeed, ownersJobs,
+	overhead, sustained, largeGuest, failover, uploadRecovery, hosts, scale, annexes, backups,
+	incrementals, snapshots, plannedDrains, diskSpeed, ownersJobs,
 }
 
 func main() {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -32,18 +33,19 @@ func NewReport(section string) *Report {
 		Versions: map[string]string{"go": runtime.Version(), "commit": machine.Commit()}}
 }
 
-// Add takes a figure in and judges it. One without samples, or that is no number, was not
-// measured: an error.
-func (r *Report) Add(f Figure) error {
-	if f.Samples == 0 || math.IsNaN(f.Value) || math.IsInf(f.Value, 0) {
-		return fmt.Errorf("%s: not measured (%v from %d samples)", f.Name, f.Value, f.Samples)
+// Add judges figures and adds them. It returns an error for each that has no samples, or is not a number.
+func (r *Report) Add(figures ...Figure) (err error) {
+	for _, f := range figures {
+		if f.Samples == 0 || math.IsNaN(f.Value) || math.IsInf(f.Value, 0) {
+			err = errors.Join(err, fmt.Errorf("%s: not measured (%v from %d samples)", f.Name, f.Value, f.Samples))
+			continue
+		}
+		if f.Target != nil {
+			f.OK = new(f.Target.met(f.Value))
+		}
+		r.Figures = append(r.Figures, f)
 	}
-	if f.Target != nil {
-		ok := f.Target.met(f.Value)
-		f.OK = &ok
-	}
-	r.Figures = append(r.Figures, f)
-	return nil
+	return err
 }
 
 // Write puts the report into dir, as <section>.json.

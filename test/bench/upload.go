@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/hamgr/hamgr/test/internal/driver"
@@ -25,7 +24,7 @@ func measureUploadRecovery(ctx context.Context, r *run) error {
 
 // uploadStalls returns the stall of each power failure in one lab, in milliseconds.
 func (r *run) uploadStalls(ctx context.Context, v variant, program string) (stalls []float64, err error) {
-	p, err := r.labOf(ctx, program, filepath.Join(r.out, v.name), 128)
+	p, err := r.lab(ctx, v.name, testbed.Options{Program: program}, smallGuest())
 	if err != nil {
 		return nil, err
 	}

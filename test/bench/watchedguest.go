@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/client"
+	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -27,9 +27,10 @@ type watchedGuest struct {
 	client []string
 }
 
-func (p *guestLab) minimal() watchedGuest {
-	addr, _, _ := strings.Cut(testbed.G1(0).IP, "/")
-	return watchedGuest{p, "g1", []string{"ledger", addr}}
+// minimal starts a lab with a small guest. An empty program is the current source.
+func (r *run) minimal(ctx context.Context, dir, program string, disks ...image.Disk) (watchedGuest, error) {
+	p, err := r.lab(ctx, dir, testbed.Options{Program: program, Programs: []string{outageTool}}, smallGuest(disks...))
+	return watchedGuest{p, "g1", []string{"ledger", guestAddress()}}, err
 }
 
 // withTool runs outagetool on a host for as long as do takes, and returns its output.
@@ -71,6 +72,28 @@ func (g watchedGuest) responses(
 	}
 	err = json.Unmarshal(out, &samples)
 	return samples, err
+}
+
+// gapDuring returns the longest time without a response that a disruption causes, in milliseconds, and all responses.
+func (g watchedGuest) gapDuring(ctx context.Context, disrupt func() error) (float64, []client.Sample, error) {
+	var began, ended time.Time
+	samples, err := g.responses(ctx, quietTime, func() error {
+		began = time.Now()
+		defer func() { ended = time.Now() }()
+		return disrupt()
+	})
+	if err == nil && firstAfter(samples, ended).IsZero() {
+		err = errors.New("the guest has not responded again")
+	}
+	return ms(testbed.LongestGap(samples, began, time.Now())), samples, err
+}
+
+// gapOf is gapDuring for a command on a host.
+func (g watchedGuest) gapOf(ctx context.Context, host string, command ...string) (float64, []client.Sample, error) {
+	return g.gapDuring(ctx, func() error {
+		_, err := g.Host(host).Exec(ctx, command...)
+		return err
+	})
 }
 
 // firstAfter returns the time of the first response after at, or zero if there was none.

@@ -36,14 +36,14 @@ var campaigns = []campaign{
 	{"lifecycle LARGE=1", "STEPS=2", "STEPS=8"},
 }
 
-// platforms are the targets of test/versions.
+// platforms are the targets of make test-versions.
 var platforms = []string{"12", "13", "13-backports", "testing", "qemu-update", "12-kvm", "13-kvm"}
 
 // benchmarks are the sections of test/bench.
 var benchmarks = []string{
 	"site",
-	"overhead", "sustained", "large", "failover", "decision", "upload", "hosts", "idle", "density", "scale", "annex",
-	"backup", "snapshot", "idle-daemons", "reprotect", "drain", "drain-many", "outage", "disk", "jobs",
+	"overhead", "sustained", "large", "failover", "upload", "hosts", "scale", "annex",
+	"backup", "snapshot", "drain", "disk", "jobs",
 }
 
 // makeJobs returns the jobs that run a target of the Makefile.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -16,9 +14,6 @@ import (
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/testbed"
 )
-
-// idleDaemons compares what the daemons spend on a checkpoint, and on an idle guest in each mode, with the release.
-var idleDaemons = section{name: "idle-daemons", limit: time.Hour, run: measureIdleDaemons}
 
 const (
 	bareGuests = 10
@@ -32,53 +27,45 @@ const (
 
 // daemonUsage is what the daemons of a lab use.
 type daemonUsage struct {
-	percent     float64 // of one core, for hamgr and libvirtd on all hosts
-	hamgr       float64 // the same without libvirtd
+	cpuShares           // of hamgr and libvirtd on all hosts
 	descriptors float64 // of hamgr on h1
 }
 
-func measureIdleDaemons(ctx context.Context, r *run) error {
+// measureDaemons compares what the daemons spend on a checkpoint, and on an idle guest in each mode, with the release.
+func measureDaemons(ctx context.Context, r *run) error {
 	return r.compareLabs(ctx, func(v variant, program string) ([]cost, error) {
 		r.say("%s: a small Linux guest, and then %d guests without an operating system", v.name, bareGuests+1)
-		bed, err := testbed.Up(ctx, testbed.Options{
-			Hosts: 3, Out: filepath.Join(r.out, v.name), Program: program, Progress: io.Discard, Config: overheadConfig,
-		})
+		g := testbed.G1(256)
+		p, err := r.lab(ctx, v.name, testbed.Options{Program: program, Config: overheadConfig}, g)
 		if err != nil {
 			return nil, err
 		}
-		defer bed.Down()
-		if err := bed.WaitCluster(ctx); err != nil {
-			return nil, err
-		}
-		checkpoint, err := r.checkpointCosts(ctx, bed)
+		defer p.Down()
+		checkpoint, err := p.checkpointCosts(ctx, g)
 		if err != nil {
 			return nil, err
 		}
-		crowd, err := bed.StartBareCrowd(ctx, "h1", bareGuests+1)
+		crowd, err := p.StartBareCrowd(ctx, "h1", bareGuests+1)
 		if err != nil {
 			return nil, err
 		}
-		idle, err := r.idleCosts(ctx, crowd)
+		idle, err := p.idleCosts(ctx, crowd)
 		return append(checkpoint, idle...), err
 	})
 }
 
 // checkpointCosts measures hamgr while a small guest is idle, and while it answers pings. It then removes the guest.
-func (r *run) checkpointCosts(ctx context.Context, bed *testbed.Bed) ([]cost, error) {
-	g := testbed.G1(256)
-	if err := bed.Start(ctx, "h1", g); err != nil {
-		return nil, err
-	}
+func (p *guestLab) checkpointCosts(ctx context.Context, g image.Guest) ([]cost, error) {
 	var quiet, busy checkpointUsage
-	err := guestOnHost{bed, "h1", g.Name}.whileProtected(ctx, buffer, func() error {
-		if err := errors.Join(trialLoadsOn(bed, "h2").awaitPass(ctx), wait.Sleep(ctx, idleRest)); err != nil {
+	err := guestOnHost{p.Bed, "h1", g.Name}.whileProtected(ctx, buffer, func() error {
+		if err := errors.Join(trialLoadsOn(p.Bed, "h2").awaitPass(ctx), wait.Sleep(ctx, idleRest)); err != nil {
 			return err
 		}
 		for range pingRounds { // The turns alternate, so that a change of the machine's speed affects both alike.
-			if err := quiet.add(ctx, r, bed, g.Name, "without requests"); err != nil {
+			if err := quiet.add(ctx, p, g.Name, "without requests"); err != nil {
 				return err
 			}
-			err := whilePinging(ctx, bed, g, func() error { return busy.add(ctx, r, bed, g.Name, "with requests") })
+			err := whilePinging(ctx, p.Bed, g, func() error { return busy.add(ctx, p, g.Name, "with requests") })
 			if err != nil {
 				return err
 			}
@@ -91,7 +78,7 @@ func (r *run) checkpointCosts(ctx context.Context, bed *testbed.Bed) ([]cost, er
 	if busy.checkpoints <= quiet.checkpoints {
 		return nil, errors.New("the requests have caused no checkpoints")
 	}
-	_, err = bed.Host("h1").Exec(ctx, "virsh", "destroy", g.Name)
+	_, err = p.Host("h1").Exec(ctx, "virsh", "destroy", g.Name)
 	how := fmt.Sprintf("CPU time of hamgr on three hosts while a guest answers %d pings a second, ", pingRate)
 	return []cost{{
 		name: "checkpoint_cpu", unit: "ms", how: how + "minus that without pings, for each additional checkpoint",
@@ -118,31 +105,31 @@ func whilePinging(ctx context.Context, bed *testbed.Bed, g image.Guest, do func(
 type checkpointUsage struct{ ms, checkpoints float64 }
 
 // add measures one turn.
-func (c *checkpointUsage) add(ctx context.Context, r *run, bed *testbed.Bed, guest, when string) error {
-	before, err := countersOf(ctx, bed, guest)
+func (c *checkpointUsage) add(ctx context.Context, p *guestLab, guest, when string) error {
+	before, err := countersOf(ctx, p.Bed, guest)
 	if err != nil {
 		return err
 	}
-	u, err := r.daemonUsage(ctx, bed, when, bareTime/pingRounds)
+	u, err := p.daemonUsage(ctx, when, bareTime/pingRounds)
 	if err != nil {
 		return err
 	}
-	after, err := countersOf(ctx, bed, guest)
+	after, err := countersOf(ctx, p.Bed, guest)
 	if err != nil {
 		return err
 	}
 	if after.generation != before.generation {
 		return errors.New("the guest lost its replica")
 	}
-	c.ms += 10 * u.hamgr
+	c.ms += 10 * u.byProgram["hamgr"]
 	c.checkpoints += float64(after.stats.Epochs-before.stats.Epochs) / after.at.Sub(before.at).Seconds()
 	return nil
 }
 
 // idleCosts measures the daemons without a protected guest, with one, and with bareGuests more in each mode. The first
 // guest triples the rate of the heartbeats, which further guests leave as it is.
-func (r *run) idleCosts(ctx context.Context, all *testbed.Crowd) (costs []cost, err error) {
-	none, err := r.daemonUsage(ctx, all.Bed, "no protected guest", bareTime/2)
+func (p *guestLab) idleCosts(ctx context.Context, all *testbed.Crowd) (costs []cost, err error) {
+	none, err := p.daemonUsage(ctx, "no protected guest", bareTime/2)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +137,7 @@ func (r *run) idleCosts(ctx context.Context, all *testbed.Crowd) (costs []cost, 
 	if err := errors.Join(first.Protect(ctx, "h1", "--backup", "h2", "--mode", "restart"), wait.Sleep(ctx, time.Second)); err != nil {
 		return nil, err
 	}
-	one, err := r.daemonUsage(ctx, all.Bed, "one guest", bareTime)
+	one, err := p.daemonUsage(ctx, "one guest", bareTime)
 	if err != nil {
 		return nil, err
 	}
@@ -159,16 +146,16 @@ func (r *run) idleCosts(ctx context.Context, all *testbed.Crowd) (costs []cost, 
 		if err := protectOthers(ctx, all, mode); err != nil {
 			return nil, err
 		}
-		with, err := r.daemonUsage(ctx, all.Bed, fmt.Sprintf("%d more in %s mode", bareGuests, mode), bareTime)
+		with, err := p.daemonUsage(ctx, fmt.Sprintf("%d more in %s mode", bareGuests, mode), bareTime)
 		if err != nil {
 			return nil, err
 		}
 		const cpu = "CPU time of hamgr and libvirtd on three hosts, in percent of one core, "
 		name, further := "idle_"+string(mode), fmt.Sprintf("for each of %d further guests in %s mode", bareGuests, mode)
 		costs = append(costs, cost{
-			name: name + "_cpu", unit: "%", how: cpu + further, value: (with.percent - one.percent) / bareGuests,
+			name: name + "_cpu", unit: "%", how: cpu + further, value: (with.total - one.total) / bareGuests,
 		}, cost{
-			name: name + "_cpu_with_heartbeats", unit: "%", value: (with.percent - none.percent) / (bareGuests + 1),
+			name: name + "_cpu_with_heartbeats", unit: "%", value: (with.total - none.total) / (bareGuests + 1),
 			how: cpu + "minus that without protected guests, divided by the number of guests",
 		}, cost{
 			name: name + "_descriptors", how: "open descriptors of the primary's daemon " + further,
@@ -196,39 +183,20 @@ func protectOthers(ctx context.Context, all *testbed.Crowd, mode core.Mode) erro
 		return err
 	}
 	if mode == core.Buffer { // A trial load that never ends would only add to the cost.
-		wait.Within(ctx, time.Minute, time.Second, func() bool {
-			log, _ := all.DaemonLog("h2")
-			return strings.Count(log, "has passed a trial load") >= bareGuests
-		})
+		wait.Within(ctx, time.Minute, time.Second, func() bool { return trialLoadsOn(all.Bed, "h2").passes() >= bareGuests })
 	}
 	return wait.Sleep(ctx, idleRest)
 }
 
-func (r *run) daemonUsage(ctx context.Context, bed *testbed.Bed, when string, d time.Duration) (u daemonUsage, err error) {
-	used := func() map[string]float64 {
-		ms := map[string]float64{}
-		for _, program := range []string{"hamgr", "libvirtd"} {
-			for _, name := range bed.Nodes() {
-				t, e := processorTime(ctx, bed.Host(name), program)
-				ms[program], err = ms[program]+t, errors.Join(err, e)
-			}
-		}
-		return ms
-	}
-	from, before := time.Now(), used()
-	err = errors.Join(err, wait.Sleep(ctx, d))
-	took := float64(time.Since(from).Milliseconds())
-	after := used()
-	if err != nil {
+func (p *guestLab) daemonUsage(ctx context.Context, when string, d time.Duration) (u daemonUsage, err error) {
+	if u.cpuShares, err = p.cpuDuring(ctx, d, p.Nodes(), "hamgr", "libvirtd"); err != nil {
 		return u, err
 	}
-	hamgr, libvirtd := 100*(after["hamgr"]-before["hamgr"])/took, 100*(after["libvirtd"]-before["libvirtd"])/took
-	u.percent, u.hamgr = hamgr+libvirtd, hamgr
-
-	count, err := bed.Run(ctx, "h1", "ls /proc/$(pgrep -ox hamgr)/fd | wc -l")
+	count, err := p.Run(ctx, "h1", "ls /proc/$(pgrep -ox hamgr)/fd | wc -l")
 	if err == nil {
 		_, err = fmt.Sscan(count, &u.descriptors)
 	}
-	r.say("  %s: hamgr %.1f%%, libvirtd %.1f%% of a core; %.0f descriptors", when, hamgr, libvirtd, u.descriptors)
+	p.say("  %s: hamgr %.1f%%, libvirtd %.1f%% of a core; %.0f descriptors",
+		when, u.byProgram["hamgr"], u.byProgram["libvirtd"], u.descriptors)
 	return u, err
 }

@@ -2,7 +2,7 @@ package main
 
 import "errors"
 
-// timing is a duration that the section outage measures.
+// timing is a duration that the section failover measures.
 type timing struct{ name, how string }
 
 var (
@@ -16,7 +16,10 @@ var (
 	moveGap            = timing{"move", "the longest time without a response during hamgr move"}
 	migrationGap       = timing{"live_migration", "the same during virsh migrate of the unprotected guest"}
 	switchGap          = timing{"management_switch", "the same while the management switch dies, and is used again"}
+	clientDelay        = timing{"client", "from the resume to the first response"}
+	withElection       = timing{"election", "like decision, if the failed host was the leader"}
 
+	// allTimings lists those that summarize reports.
 	allTimings = []timing{
 		untilDecision, untilInformed, untilResume, restoring, firstResponse, slowestTransaction, resumeAfterReturn,
 		moveGap, migrationGap, switchGap,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"time"
@@ -31,14 +30,12 @@ const (
 )
 
 func echoOutages(ctx context.Context, r *run, measured timings) error {
-	bed, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Out: filepath.Join(r.out, "echo"), Programs: []string{outageTool}, Progress: io.Discard,
-	})
+	p, err := r.lab(ctx, "", testbed.Options{Programs: []string{outageTool}})
 	if err != nil {
 		return err
 	}
-	defer bed.Down()
-	g := watchedGuest{&guestLab{r, bed}, echoGuest.Name, []string{"ping", echoAddr}}
+	defer p.Down()
+	g := watchedGuest{p, echoGuest.Name, []string{"ping", echoAddr}}
 	if err := g.bootEcho(ctx); err != nil {
 		return fmt.Errorf("start the guest: %w", err)
 	}
@@ -65,7 +62,7 @@ func echoOutages(ctx context.Context, r *run, measured timings) error {
 
 func (p *guestLab) bootEcho(ctx context.Context) error {
 	err := image.BuildQuickEcho(ctx, filepath.Join(p.Out, "guest"))
-	if err := errors.Join(err, p.WriteDomain(echoGuest), p.WaitCluster(ctx)); err != nil {
+	if err := errors.Join(err, p.WriteDomain(echoGuest)); err != nil {
 		return err
 	}
 	for _, host := range migrationHosts { // The guest never uses its disk, so a migration need not copy it.

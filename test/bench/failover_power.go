@@ -25,16 +25,27 @@ type outage struct {
 	leader                  bool    // the failed host was the leader
 }
 
-// losePower cuts the power of the guest's host after the given time, and starts that host again afterwards.
-func (g watchedGuest) losePower(ctx context.Context, after time.Duration) (outage, error) {
+// losePower cuts the power of the guest's host, adds the timings, and starts that host again.
+func (g watchedGuest) losePower(ctx context.Context, measured timings) error {
 	before, err := g.protectedAgain(ctx, "h1", 0)
 	if err != nil {
-		return outage{}, err
+		return err
 	}
-	return g.failHost(ctx, before, after)
+	o, err := g.failHost(ctx, before, known)
+	if err != nil {
+		return err
+	}
+	g.say("  decision after %.1f ms, response after %.0f ms (leader lost: %v)", o.detect, o.first, o.leader)
+	measured.addSteps(o)
+	measured.add(firstResponse, o.first)
+	measured.add(clientDelay, o.first-o.detect-o.restore)
+	if o.leader {
+		measured.add(withElection, o.detect)
+	}
+	return nil
 }
 
-// failHost is losePower for a known placement. It sends requests only to the backup host.
+// failHost cuts the primary's power after the given time, and starts it again. It sends requests only to the backup host.
 func (g watchedGuest) failHost(ctx context.Context, p apiv1.ProtectionStatus, after time.Duration) (outage, error) {
 	var status apiv1.Status
 	samples, err := g.responses(ctx, after, func() (err error) {
