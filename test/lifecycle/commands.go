@@ -36,7 +36,7 @@ func query[T any](ctx context.Context, c *cluster, host string, args ...string) 
 
 // api returns a client of a host's daemon, for requests that are too frequent to start a command for each.
 func (c *cluster) api(host string) *client.Client {
-	return client.NewSocketClient(fmt.Sprintf("/proc/%d/root/run/hamgr/hamgr.sock", c.bed.Host(host).Pid()))
+	return client.NewSocketClient(c.bed.PathOn(host, "/run/hamgr/hamgr.sock"))
 }
 
 func (c *cluster) onAllHosts(ctx context.Context, script string) error {

@@ -144,7 +144,7 @@ func (c *cluster) disturbBackup(ctx context.Context, g *guest, disturbance strin
 		return err
 	}
 	other, ended := c.hostOf(g, "other"), make(chan struct{})
-	dir := fmt.Sprintf("/proc/%d/root%s", c.bed.Host(other).Pid(), backupDir)
+	dir := c.bed.PathOn(other, backupDir)
 	backupErr, err := c.overlap(ctx, g, disturbance,
 		func() (err error) {
 			defer close(ended)

@@ -65,21 +65,16 @@ func (c *cluster) leaveOwnImage(ctx context.Context, g *guest) (own ownImage, er
 	return own, err
 }
 
-// pathOn returns the name under which this process reaches a host's file.
-func (c *cluster) pathOn(host, path string) string {
-	return fmt.Sprintf("/proc/%d/root%s", c.bed.Host(host).Pid(), path)
-}
-
 // isFile reports whether a name on a host is a file, and no link.
 func (c *cluster) isFile(host, path string) bool {
-	info, err := os.Lstat(c.pathOn(host, path))
+	info, err := os.Lstat(c.bed.PathOn(host, path))
 	return err == nil && info.Mode().IsRegular()
 }
 
 // mergeStage returns the index in mergeStages of the merge of a first disk on a host, or -1.
 func (c *cluster) mergeStage(host string) int {
 	return slices.IndexFunc(mergeStages, func(stage string) bool {
-		notes, _ := filepath.Glob(c.pathOn(host, testbed.DiskDir+"/merges/[^.]*.vda."+stage)) // The pattern is valid.
+		notes, _ := filepath.Glob(c.bed.PathOn(host, testbed.DiskDir+"/merges/[^.]*.vda."+stage)) // The pattern is valid.
 		return len(notes) > 0
 	})
 }
@@ -91,7 +86,7 @@ func (c *cluster) daemonOf(host string) (pid int, err error) {
 		return 0, err
 	}
 	defer unix.Close(fd)
-	if err := unix.Connect(fd, &unix.SockaddrUnix{Name: c.pathOn(host, "/run/hamgr/hamgr.sock")}); err != nil {
+	if err := unix.Connect(fd, &unix.SockaddrUnix{Name: c.bed.PathOn(host, "/run/hamgr/hamgr.sock")}); err != nil {
 		return 0, fmt.Errorf("connect to the daemon of %s: %w", host, err)
 	}
 	peer, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
