@@ -120,8 +120,8 @@ test-walkthrough: lab-deps ## run the commands of docs/walkthrough.md on empty h
 
 test-versions: lab-deps ## test on each supported Debian release; results go to out/versions (ONLY=13)
 	@$(MAKE) package-host VERSION=0.1.2
-	@$(GO) build -o $(OUT)/bin/versions ./test/versions
-	@$(OUT)/bin/versions -package $(OUT)/hamgr_0.1.2_amd64.deb -only "$(ONLY)"
+	@$(GO) build -o $(OUT)/bin/install ./test/install
+	@$(OUT)/bin/install -platforms -out $(OUT)/versions -new $(OUT)/hamgr_0.1.2_amd64.deb -only "$(ONLY)"
 
 # -count=1: Go remembers results by what a test's own process reads, and the end-to-end tests
 # build the hamgr that they test by another. The first packages take longest, and much of that is waiting: so three run at once.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -24,38 +25,32 @@ type ansible struct {
 	witness string // the package of the last host, if that is a witness
 }
 
-// newAnsible installs the collection as its README says, and lets it reach the hosts over ssh.
-func newAnsible(ctx context.Context, b *testbed.Bed, out string) (*ansible, error) {
-	dir, err := filepath.Abs(filepath.Join(out, "ansible"))
-	if err != nil {
-		return nil, err
+// setUpAnsible installs the collection as its README says, and lets it reach the hosts over ssh.
+func (o *operator) setUpAnsible(ctx context.Context) error {
+	a := &ansible{Bed: o.Bed, dir: filepath.Join(o.Out, "ansible")}
+	o.ansible = a
+	if err := errors.Join(os.RemoveAll(a.dir), os.MkdirAll(a.dir, 0o700)); err != nil {
+		return err
 	}
-	if err := os.RemoveAll(dir); err != nil {
-		return nil, err
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	a := &ansible{Bed: b, dir: dir}
 	for _, args := range [][]string{
 		{"ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", a.dir + "/key"},
 		{"ansible-galaxy", "collection", "install", "--offline", "-p", a.dir, "./ansible"},
 	} {
 		if text, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
-			return nil, fmt.Errorf("%v: %w: %s", args, err, text)
+			return fmt.Errorf("%v: %w: %s", args, err, text)
 		}
 	}
-	key, err := os.ReadFile(a.dir + "/key.pub")
+	return o.authorize(ctx, a.dir+"/key.pub")
+}
+
+// authorize lets the owner of a public key log in to all hosts.
+func (o *operator) authorize(ctx context.Context, keyFile string) error {
+	key, err := os.ReadFile(keyFile)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for _, h := range b.Nodes() {
-		script := "mkdir -p -m 700 /root/.ssh && echo '" + strings.TrimSpace(string(key)) + "' > /root/.ssh/authorized_keys && systemctl start ssh"
-		if _, err := b.Run(ctx, h, script); err != nil {
-			return nil, err
-		}
-	}
-	return a, nil
+	return o.runOnEach(ctx, "mkdir -p -m 700 /root/.ssh && echo '"+strings.TrimSpace(string(key))+
+		"' > /root/.ssh/authorized_keys && systemctl start ssh")
 }
 
 // inventory writes an inventory as an operator would. With a witness, it names no hosts, so they keep their own names.

@@ -13,7 +13,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/internal/driver"
-	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -21,11 +20,11 @@ import (
 // how long that has taken.
 func byHand(ctx context.Context, out, pack string) (seconds float64, err error) {
 	say("three stock hosts without hamgr, and README.md")
-	b, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})
+	o, err := startHosts(ctx, testbed.Options{Hosts: 3, Empty: true, Out: out})
 	if err != nil {
 		return 0, err
 	}
-	defer b.Down()
+	defer o.close()
 	if text, err := exec.CommandContext(ctx, "cp", pack, filepath.Join(out, "bin", "hamgr_VERSION_amd64.deb")).CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("%w: %s", err, text)
 	}
@@ -39,24 +38,21 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 		return 0, err
 	}
 	begin := time.Now()
-	r := reader{ctx, b}
-	for _, h := range b.Nodes() {
-		// These hosts reach no package server, and the kernel of this machine may have no ESP. The guest has no agent.
-		if _, err := r.run(h, "cd /opt/hamgr/bin && apt-get install -qy --no-install-recommends ./hamgr_VERSION_amd64.deb && printf 'encrypt_input: false\\naccept: [clock]\\n' >>/etc/hamgr/hamgr.yaml"); err != nil {
-			return 0, err
-		}
+	// These hosts reach no package server, and the kernel of this machine may have no ESP. The guest has no agent.
+	if err := o.runOnEach(ctx, "cd /opt/hamgr/bin && apt-get install -qy --no-install-recommends ./hamgr_VERSION_amd64.deb && printf 'encrypt_input: false\\naccept: [clock]\\n' >>/etc/hamgr/hamgr.yaml"); err != nil {
+		return 0, err
 	}
-	if says, _ := b.Host("h1").Exec(ctx, "hamgr", "check"); !strings.Contains(says, "hamgr cluster init") {
+	if says, _ := o.Host("h1").Exec(ctx, "hamgr", "check"); !strings.Contains(says, "hamgr cluster init") {
 		return 0, fmt.Errorf("hamgr check does not name the first step: %s", says)
 	}
 	// Most real hosts have a default route, but the lab's hosts do not.
-	says, err := r.run("h1", "ip route add default dev $(ip -o addr show to "+b.Host("h1").IP+" | cut -d' ' -f2) && "+first[0])
+	says, err := o.run(ctx, "h1", "ip route add default dev $(ip -o addr show to "+o.Host("h1").IP+" | cut -d' ' -f2) && "+first[0])
 	if err != nil {
 		return 0, err
 	}
 	_, token, _ := strings.Cut(says, "hamgr join ")
 	for _, h := range []string{"h2", "h3"} {
-		if says, err = r.run(h, "hamgr join "+token); err != nil {
+		if says, err = o.run(ctx, h, "hamgr join "+token); err != nil {
 			return 0, err
 		}
 	}
@@ -65,14 +61,14 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 	}
 	g := testbed.G1(128)
 	g.Disks = []image.Disk{{}} // for the README's backup
-	if err := b.Start(ctx, "h1", g); err != nil {
+	if err := o.Start(ctx, "h1", g); err != nil {
 		return 0, err
 	}
 	for _, line := range own {
 		if strings.HasPrefix(line, "virsh shutdown") { // The guest ignores this until it has booted.
 			line = fmt.Sprintf("%s && while %[1]s >/dev/null 2>&1; do sleep 1; done", line)
 		}
-		if _, err := r.run("h1", "timeout 600 sh -c '"+strings.ReplaceAll(line, "web1", "g1")+"'"); err != nil {
+		if _, err := o.run(ctx, "h1", "timeout 600 sh -c '"+strings.ReplaceAll(line, "web1", "g1")+"'"); err != nil {
 			return 0, err
 		}
 	}
@@ -80,28 +76,28 @@ func byHand(ctx context.Context, out, pack string) (seconds float64, err error) 
 		if line == "hamgr dashboard" { // It runs until Ctrl-C.
 			line = "timeout -s INT 3 " + line + "; test $? = 124"
 		}
-		if _, err := r.run("h3", strings.ReplaceAll(line, "web1", "g1")); err != nil {
+		if _, err := o.run(ctx, "h3", strings.ReplaceAll(line, "web1", "g1")); err != nil {
 			return 0, err
 		}
 	}
 	seconds = time.Since(begin).Seconds()
-	if err := r.seeFailover(); err != nil {
+	if err := o.seeFailover(ctx); err != nil {
 		return 0, err
 	}
-	return seconds, r.remove()
+	return seconds, o.remove(ctx)
 }
 
 // seeFailover follows the README's paragraph about testing a failover.
-func (r reader) seeFailover() error {
-	if _, err := r.Host("h1").PowerOff(); err != nil {
+func (o *operator) seeFailover(ctx context.Context) error {
+	if _, err := o.Host("h1").PowerOff(); err != nil {
 		return err
 	}
-	_, err := r.AwaitProtected(r.ctx, "h3", protectLimit, driver.NotOn("h1"))
+	_, err := o.AwaitProtected(ctx, "h3", protectLimit, driver.NotOn("h1"))
 	if err == nil {
-		err = r.Host("h1").Start()
+		err = o.Host("h1").Start()
 	}
 	if err == nil {
-		_, err = r.run("h3", "hamgr events g1 && hamgr trace g1 && hamgr status --wait --timeout 3m && hamgr balance | grep 'g1 runs on h1'")
+		_, err = o.run(ctx, "h3", "hamgr events g1 && hamgr trace g1 && hamgr status --wait --timeout 3m && hamgr balance | grep 'g1 runs on h1'")
 	}
 	return err
 }
@@ -119,23 +115,23 @@ var alarming = regexp.MustCompile(`(?im)^(hamgr|error|warning):.*|.*(quorum|no l
 
 // remove removes the packages one host at a time, while the guest is protected. The guest must keep running as it did
 // before hamgr: clients reach it, and it starts with its host. Another protected guest is off, on the last host.
-func (r reader) remove() error {
-	s, err := r.Status(r.ctx, "h3")
+func (o *operator) remove(ctx context.Context) error {
+	s, err := o.Status(ctx, "h3")
 	if err != nil {
 		return err
 	}
 	at := s.Protections[0].Primary
-	if _, err := r.run(at, "virsh -q autostart g1"); err != nil {
+	if _, err := o.run(ctx, at, "virsh -q autostart g1"); err != nil {
 		return err
 	}
-	if _, err := r.WaitStatus(r.ctx, at, time.Minute, "its autostart is known", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart }); err != nil {
+	if _, err := o.WaitStatus(ctx, at, time.Minute, "its autostart is known", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool { return g != nil && g.Autostart }); err != nil {
 		return err
 	}
-	if _, err := r.run("h3", protectStopped); err != nil {
+	if _, err := o.run(ctx, "h3", protectStopped); err != nil {
 		return err
 	}
-	for _, h := range r.Nodes() {
-		text, err := r.run(h, "apt-get purge -qy hamgr 2>&1")
+	for _, h := range o.Nodes() {
+		text, err := o.run(ctx, h, "apt-get purge -qy hamgr 2>&1")
 		if err != nil {
 			return err
 		}
@@ -146,10 +142,10 @@ func (r reader) remove() error {
 			return fmt.Errorf("the removal on h3 did not release the stopped guest exactly once: %s", text)
 		}
 	}
-	if _, err := r.run(at, "virsh dominfo g1 | grep 'Autostart.*enable'"); err != nil {
+	if _, err := o.run(ctx, at, "virsh dominfo g1 | grep 'Autostart.*enable'"); err != nil {
 		return err
 	}
-	_, err = r.run("client", "ping -c1 -W5 10.78.0.201")
+	_, err = o.run(ctx, "client", "ping -c1 -W5 10.78.0.201")
 	return err
 }
 
@@ -173,21 +169,4 @@ func commands(text string) (first, own, rest []string, err error) {
 		return nil, nil, nil, fmt.Errorf("README.md has other commands than this test expects: %q", blocks)
 	}
 	return blocks[0], blocks[2], blocks[3], nil
-}
-
-type reader struct {
-	ctx context.Context
-	*testbed.Bed
-}
-
-func (r reader) run(host, command string) (string, error) {
-	say(host + " # " + strings.TrimSpace(command))
-	text, err := r.Run(r.ctx, host, command)
-	if err != nil {
-		return "", fmt.Errorf("%s on %s: %w: %s", command, host, err, text)
-	}
-	if text = strings.TrimSpace(text); strings.Contains(command, "hamgr ") && !strings.Contains(command, "apt-get") {
-		fmt.Println(text)
-	}
-	return text, nil
 }

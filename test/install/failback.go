@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/test/guest/image"
-	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -27,48 +25,42 @@ const (
 // plainReboots reboots three hosts in turn with systemctl, and afterwards only reads the status. Each host has one guest,
 // which has to run from its own image there again, protected, and without having lost a connection.
 func plainReboots(ctx context.Context, out string) error {
-	b, err := testbed.Up(ctx, testbed.Options{
-		Hosts: 3, Kind: lab.Stock, Config: fmt.Sprintf("return_after: %v\n", returnAfter), Out: out, Progress: os.Stdout,
-	})
+	o, err := startHosts(ctx, testbed.Options{Hosts: 3, Config: fmt.Sprintf("return_after: %v\n", returnAfter), Out: out})
 	if err != nil {
 		return err
 	}
-	defer b.Down()
-	r := reader{ctx, b}
-	images, err := r.protectOneOnEachHost()
+	defer o.close()
+	images, err := o.protectOneOnEachHost(ctx)
 	if err != nil {
 		return err
 	}
 
-	var clients []*testbed.Client
-	for i := range b.Nodes() {
-		clients = append(clients, b.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
-	}
-	for _, host := range b.Nodes() {
+	clients := o.startClients(ctx, len(images))
+	for _, host := range o.Nodes() {
 		if err == nil {
-			err = r.reboot(host)
+			err = o.reboot(ctx, host)
 		}
 	}
 	if err == nil {
-		err = r.awaitOwnImages(images)
+		err = o.awaitOwnImages(ctx, images)
 	}
-	return errors.Join(err, stopClients(clients))
+	return errors.Join(err, stopClients(clients...))
 }
 
 // protectOneOnEachHost returns the disks of each host's guest, as virsh lists them.
-func (r reader) protectOneOnEachHost() (map[string]string, error) {
-	if err := r.WaitCluster(r.ctx); err != nil {
+func (o *operator) protectOneOnEachHost(ctx context.Context) (map[string]string, error) {
+	if err := o.WaitCluster(ctx); err != nil {
 		return nil, err
 	}
 	images := map[string]string{}
-	for i, host := range r.Nodes() {
+	for i, host := range o.Nodes() {
 		g := numberedGuest(i)
-		err := r.Start(r.ctx, host, g)
+		err := o.Start(ctx, host, g)
 		if err == nil {
-			images[host], err = r.run(host, "virsh -q domblklist "+g.Name)
+			images[host], err = o.run(ctx, host, "virsh -q domblklist "+g.Name)
 		}
 		if err == nil {
-			_, err = r.Hamgr(r.ctx, host, "protect", g.Name)
+			_, err = o.Hamgr(ctx, host, "protect", g.Name)
 		}
 		if err != nil {
 			return nil, err
@@ -86,12 +78,12 @@ func numberedGuest(i int) image.Guest {
 }
 
 // reboot returns when the host is back, and all guests are protected.
-func (r reader) reboot(host string) error {
-	before, err := r.Status(r.ctx, host)
+func (o *operator) reboot(ctx context.Context, host string) error {
+	before, err := o.Status(ctx, host)
 	if err != nil {
 		return err
 	}
-	if _, err := r.run(host, "systemctl reboot --no-block"); err != nil {
+	if _, err := o.run(ctx, host, "systemctl reboot --no-block"); err != nil {
 		return err
 	}
 	runOf := func(s apiv1.Status) string {
@@ -100,7 +92,7 @@ func (r reader) reboot(host string) error {
 		}
 		return ""
 	}
-	_, err = r.AwaitStatus(r.ctx, host, rebootLimit, host+" is back, and all guests are protected", func(s apiv1.Status) bool {
+	_, err = o.AwaitStatus(ctx, host, rebootLimit, host+" is back, and all guests are protected", func(s apiv1.Status) bool {
 		return runOf(s) != runOf(before) && len(s.Protections) == len(before.Protections) && allSettled(s)
 	})
 	return err
@@ -113,19 +105,19 @@ func allSettled(s apiv1.Status) bool {
 }
 
 // awaitOwnImages waits until each guest has its first host and its first disks, and is protected.
-func (r reader) awaitOwnImages(images map[string]string) error {
+func (o *operator) awaitOwnImages(ctx context.Context, images map[string]string) error {
 	say("waiting for the guests to return")
 	var last error
-	returned := wait.Within(r.ctx, rebootLimit, time.Second, func() bool {
-		for i, host := range r.Nodes() {
+	returned := wait.Within(ctx, rebootLimit, time.Second, func() bool {
+		for i, host := range o.Nodes() {
 			name := numberedGuest(i).Name
-			s, err := r.Status(r.ctx, host)
+			s, err := o.Status(ctx, host)
 			p, _ := s.Guest(name)
 			if err != nil || !allSettled(s) || p.Primary != host {
 				last = errors.Join(fmt.Errorf("%s is %s on %s, with %+v", name, p.Phase, p.Primary, p.Failback), err)
 				return false
 			}
-			if disks, err := r.Run(r.ctx, host, "virsh -q domblklist "+name); err != nil || !sameWords(disks, images[host]) {
+			if disks, err := o.Run(ctx, host, "virsh -q domblklist "+name); err != nil || !sameWords(disks, images[host]) {
 				last = errors.Join(fmt.Errorf("%s has the disks %q, want %q", name, disks, images[host]), err)
 				return false
 			}

@@ -1,5 +1,6 @@
 // Command install does what an operator does with hamgr's packages, by hand and with the Ansible collection, on stock hosts that
 // have neither: it installs, forms a cluster, protects a guest, upgrades under load, adds and removes a host, and uninstalls.
+// With -platforms, it runs a shorter scenario on each Debian release instead (platform.go).
 package main
 
 import (
@@ -51,19 +52,24 @@ func main() {
 	witness := flag.String("witness", "", "package of a witness: only install that, and two hosts")
 	reboot := flag.Bool("reboot", false, "only a rolling reboot of three hosts with six guests")
 	failback := flag.Bool("failback", false, "only systemctl reboot on three hosts, whose guests must return")
+	platforms := flag.Bool("platforms", false, "only a short scenario on each Debian release, and a table of their versions")
+	only := flag.String("only", "",
+		"regular expression for the names of platforms: 12, 13, 13-backports, testing, qemu-update, 12-kvm, 13-kvm")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	install := func() error { return withHosts(ctx, *out, *old, *next, *quick) }
-	if *witness != "" {
-		install = func() error { return withWitness(ctx, *out, *next, *witness) }
+	var err error
+	switch {
+	case *platforms:
+		err = onPlatforms(ctx, *out, *next, *only)
+	case *failback:
+		err = plainReboots(ctx, *out)
+	case *reboot:
+		err = rollingReboot(ctx, *out, *next)
+	case *witness != "":
+		err = withWitness(ctx, *out, *next, *witness)
+	default:
+		err = withHosts(ctx, *out, *old, *next, *quick)
 	}
-	if *reboot {
-		install = func() error { return rollingReboot(ctx, *out, *next) }
-	}
-	if *failback {
-		install = func() error { return plainReboots(ctx, *out) }
-	}
-	err := install()
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "install:", err)
@@ -119,28 +125,18 @@ func run(ctx context.Context, r *report, out, old, next string) error {
 		return err
 	}
 	say("four stock hosts without hamgr, and a client")
-	b, err := testbed.Up(ctx, testbed.Options{Hosts: 4, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})
+	o, err := startHosts(ctx, testbed.Options{Hosts: 4, Empty: true, Out: out})
 	if err != nil {
 		return err
 	}
-	defer b.Down()
-	a, err := newAnsible(ctx, b, out)
-	if err != nil {
-		return err
-	}
-	o := operator{Bed: b, ansible: a, report: r, knows: knows}
-	steps := []func(context.Context) error{
+	defer o.close()
+	o.report, o.knows = r, knows
+	return o.perform(ctx,
+		o.setUpAnsible,
 		func(ctx context.Context) error { return o.mistakes(ctx, release.Package) },
 		func(ctx context.Context) error { return o.install(ctx, release.Package) },
 		o.protect,
 		func(ctx context.Context) error { return o.upgradeOne(ctx, next) },
 		o.powerOff, o.upgrade, o.powerOff,
-		o.replace, o.uninstall,
-	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return fmt.Errorf("%w; logs are in %s", err, out)
-		}
-	}
-	return nil
+		o.replace, o.uninstall)
 }

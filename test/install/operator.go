@@ -1,15 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/test/guest/image"
 	"github.com/hamgr/hamgr/test/internal/driver"
+	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -24,9 +28,62 @@ type operator struct {
 	client  *testbed.Client
 	clients uint64
 
+	transcript *os.File // the commands of run, with their output
+
 	knows  func(field string) bool // reports whether the old version's state has a field
 	guests []testbed.Ordered       // the guests other than g1
 	orders []string                // the protection policies before the upgrade
+}
+
+// startHosts starts a lab, by default of stock hosts. The caller must close it.
+func startHosts(ctx context.Context, options testbed.Options) (*operator, error) {
+	options.Kind, options.Progress = cmp.Or(options.Kind, lab.Stock), os.Stdout
+	b, err := testbed.Up(ctx, options)
+	if err != nil {
+		return nil, err
+	}
+	transcript, err := os.Create(filepath.Join(b.Out, "transcript"))
+	if err != nil {
+		b.Down()
+		return nil, err
+	}
+	return &operator{Bed: b, report: &report{}, transcript: transcript}, nil
+}
+
+func (o *operator) close() {
+	o.Down()
+	o.transcript.Close()
+}
+
+type step = func(context.Context) error
+
+// perform runs steps until one fails, and then saves the hosts' logs.
+func (o *operator) perform(ctx context.Context, steps ...step) error {
+	for _, next := range steps {
+		if err := next(ctx); err != nil {
+			o.SaveLogs(ctx, "g1")
+			return fmt.Errorf("%w; logs are in %s", err, o.Out)
+		}
+	}
+	return nil
+}
+
+// run runs a command as an operator would type it, without the lab's own programs.
+func (o *operator) run(ctx context.Context, host, command string) (string, error) {
+	say(host + " # " + strings.TrimSpace(command))
+	text, err := o.Run(ctx, host, "PATH=/usr/sbin:/usr/bin; "+command)
+	fmt.Fprintf(o.transcript, "%s # %s\n%s\n", host, command, text)
+	return strings.TrimSpace(text), err
+}
+
+// runOnEach runs a command on one host after another.
+func (o *operator) runOnEach(ctx context.Context, command string) error {
+	for _, h := range o.Nodes() {
+		if _, err := o.run(ctx, h, command); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // mistakes tries inventories with common mistakes. The playbooks must report each before they install anything.

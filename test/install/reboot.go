@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
@@ -19,25 +17,25 @@ make news 1 all && dpkg -i news.deb && make news 2 all && make qemu-system-x86 9
 for p in news qemu-system-x86; do dpkg-deb -f $p.deb; echo "Filename: ./$p.deb"; echo "Size: $(stat -c %s $p.deb)"; echo "SHA256: $(sha256sum $p.deb | cut -d' ' -f1)"; echo; done >Packages
 rm -f /etc/apt/sources.list.d/* && echo 'deb [trusted=yes] file:/srv/updates ./' >/etc/apt/sources.list`
 
-// holdQEMU keeps the playbook from installing the empty QEMU package of offerUpdates. test/versions updates a real one.
+// holdQEMU keeps the playbook from installing the empty QEMU package of offerUpdates. rollingUpdate updates a real one.
 var holdQEMU = []string{"-e", "hamgr_update_qemu=false"}
 
 // rollingReboot updates and reboots three hosts with two guests each. No client may lose its connection, and each guest
 // has to return.
 func rollingReboot(ctx context.Context, out, pack string) error {
-	b, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})
+	o, err := startHosts(ctx, testbed.Options{Hosts: 3, Empty: true, Out: out})
 	if err != nil {
 		return err
 	}
-	defer b.Down()
-	a, err := newAnsible(ctx, b, out)
-	if err != nil {
+	defer o.close()
+	if err := o.setUpAnsible(ctx); err != nil {
 		return err
 	}
-	if err := a.inventory(b.Nodes(), pack); err != nil {
+	a := o.ansible
+	if err := a.inventory(o.Nodes(), pack); err != nil {
 		return err
 	}
-	homes, err := sixGuests(ctx, a)
+	homes, err := o.sixGuests(ctx)
 	if err != nil {
 		return err
 	}
@@ -45,21 +43,25 @@ func rollingReboot(ctx context.Context, out, pack string) error {
 	if err := a.changesNothing(ctx, "reboot", "--check"); err != nil {
 		return fmt.Errorf("--check: %w", err)
 	}
-	var clients []*testbed.Client
-	for i := range len(homes) {
-		clients = append(clients,
-			b.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
-	}
+	clients := o.startClients(ctx, len(homes))
 	say("ansible-playbook hamgr.hamgr.reboot")
 	_, err = a.play(ctx, "reboot", holdQEMU...)
-	if err := errors.Join(err, stopClients(clients)); err != nil {
+	if err := errors.Join(err, stopClients(clients...)); err != nil {
 		return err
 	}
-	return rebooted(ctx, a, homes)
+	return o.rebooted(ctx, homes)
+}
+
+// startClients starts a client for each of the first numbered guests.
+func (o *operator) startClients(ctx context.Context, guests int) (clients []*testbed.Client) {
+	for i := range guests {
+		clients = append(clients, o.StartClientOf(ctx, fmt.Sprint("10.78.0.", 201+i), 100*time.Millisecond, uint64(i+1)))
+	}
+	return clients
 }
 
 // stopClients returns an error for each client that has lost a request or its connection.
-func stopClients(clients []*testbed.Client) (err error) {
+func stopClients(clients ...*testbed.Client) (err error) {
 	for i, c := range clients {
 		r := c.Stop()
 		say(fmt.Sprintf("the client of g%d: %d requests, %d lost", i+1, r.Requests, r.Lost+r.RolledBack))
@@ -71,35 +73,30 @@ func stopClients(clients []*testbed.Client) (err error) {
 }
 
 // sixGuests starts six guests, and protects them through the inventory. It returns their hosts.
-func sixGuests(ctx context.Context, a *ansible) (homes map[string]string, err error) {
+func (o *operator) sixGuests(ctx context.Context) (homes map[string]string, err error) {
 	say("six guests, and hamgr_guests in the inventory")
 	homes = map[string]string{}
 	for i := range 6 {
 		g := numberedGuest(i)
-		homes[g.Name] = a.Nodes()[i%3]
-		if err := a.Start(ctx, homes[g.Name], g); err != nil {
+		homes[g.Name] = o.Nodes()[i%3]
+		if err := o.Start(ctx, homes[g.Name], g); err != nil {
 			return nil, err
 		}
 	}
 	const guests = `{"hamgr_guests": {"g1": {"after": ["g2"]}, "g2": {"prefer": "h2"}, "g3": null, "g4": {}, "g5": {"input": false}, "g6": {"max_pause": 20}}}`
-	if _, err := a.play(ctx, "site", "-e", guests); err != nil {
+	if _, err := o.ansible.play(ctx, "site", "-e", guests); err != nil {
 		return nil, err
 	}
-	if err := a.changesNothing(ctx, "site", "-e", guests, "--tags", "guests"); err != nil {
+	if err := o.ansible.changesNothing(ctx, "site", "-e", guests, "--tags", "guests"); err != nil {
 		return nil, fmt.Errorf("the same guests again: %w", err)
 	}
-	for _, h := range a.Nodes() {
-		if _, err := (reader{ctx, a.Bed}).run(h, offerUpdates+" && touch /run/before-reboot"); err != nil {
-			return nil, err
-		}
-	}
-	return homes, nil
+	return homes, o.runOnEach(ctx, offerUpdates+" && touch /run/before-reboot")
 }
 
 // rebooted checks that the hosts were updated and rebooted, and that each guest is back on its host. It then checks
 // that a second run changes nothing, and that an unprotected guest stops the playbook.
-func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
-	s, err := a.Status(ctx, "h1")
+func (o *operator) rebooted(ctx context.Context, homes map[string]string) error {
+	s, err := o.Status(ctx, "h1")
 	if err != nil {
 		return fmt.Errorf("get the status: %w", err)
 	}
@@ -112,22 +109,19 @@ func rebooted(ctx context.Context, a *ansible, homes map[string]string) error {
 				p.HomeHost(), homes[p.Domain])
 		}
 	}
-	for _, h := range a.Nodes() {
-		if _, err := (reader{ctx, a.Bed}).run(h,
-			"test ! -e /run/before-reboot && dpkg-query -W news | grep -q '2$' && "+
-				"! dpkg-query -W qemu-system-x86 | grep 9:99"); err != nil {
-			return err
-		}
+	if err := o.runOnEach(ctx, "test ! -e /run/before-reboot && dpkg-query -W news | grep -q '2$' && "+
+		"! dpkg-query -W qemu-system-x86 | grep 9:99"); err != nil {
+		return err
 	}
 	say("the same again, which finds nothing to do")
-	if err := a.changesNothing(ctx, "reboot", holdQEMU...); err != nil {
+	if err := o.ansible.changesNothing(ctx, "reboot", holdQEMU...); err != nil {
 		return fmt.Errorf("the second run: %w", err)
 	}
 	say("a guest without protection stops the playbook")
-	if _, err := a.Hamgr(ctx, "h1", "unprotect", "g1"); err != nil {
+	if _, err := o.Hamgr(ctx, "h1", "unprotect", "g1"); err != nil {
 		return err
 	}
-	return a.refuses(ctx, "reboot", []string{"a reboot would stop g1 on h1"}, "-e", "hamgr_reboot=always")
+	return o.ansible.refuses(ctx, "reboot", []string{"a reboot would stop g1 on h1"}, "-e", "hamgr_reboot=always")
 }
 
 // changesNothing runs a playbook, and fails if any of its tasks reports a change.

@@ -4,33 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/lab"
 	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // withWitness installs two hosts and a witness, which has its own package. It then cuts the power of the guest's host.
 func withWitness(ctx context.Context, out, pack, witness string) error {
 	say("three stock hosts without hamgr: two of them, and a witness")
-	b, err := testbed.Up(ctx, testbed.Options{Hosts: 3, Kind: lab.Stock, Empty: true, Out: out, Progress: os.Stdout})
+	o, err := startHosts(ctx, testbed.Options{Hosts: 3, Empty: true, Out: out})
 	if err != nil {
 		return err
 	}
-	defer b.Down()
-	a, err := newAnsible(ctx, b, out)
-	if err != nil {
+	defer o.close()
+	if err := o.setUpAnsible(ctx); err != nil {
 		return err
 	}
-	if a.witness, err = filepath.Abs(witness); err != nil {
+	if o.ansible.witness, err = filepath.Abs(witness); err != nil {
 		return err
 	}
-	var r report
-	o := operator{Bed: b, ansible: a, report: &r}
 	if err := o.install(ctx, pack); err != nil {
 		return err
 	}
@@ -46,33 +41,33 @@ func withWitness(ctx context.Context, out, pack, witness string) error {
 		}); err != nil {
 		return err
 	}
-	if err := b.StartGuest(ctx, "h1", 128); err != nil {
+	if err := o.StartGuest(ctx, "h1", 128); err != nil {
 		return err
 	}
-	if text, err := b.Protect(ctx, "h1", "g1"); err != nil {
+	if text, err := o.Protect(ctx, "h1", "g1"); err != nil {
 		return fmt.Errorf("%w: %s", err, text)
 	}
 	o.ask(ctx)
 	time.Sleep(time.Second)
 	say("h1 loses power")
-	if _, err := b.Host("h1").PowerOff(); err != nil {
+	if _, err := o.Host("h1").PowerOff(); err != nil {
 		return err
 	}
-	if _, err := b.WaitStatus(ctx, "h3", time.Minute, "g1 on h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
+	if _, err := o.WaitStatus(ctx, "h3", time.Minute, "g1 on h2", func(_ apiv1.Status, g *apiv1.ProtectionStatus) bool {
 		return g != nil && g.Primary == "h2" && g.Phase == core.Solo
 	}); err != nil {
 		return err
 	}
 	time.Sleep(time.Second)
-	if r.Lost, err = o.lost(); err != nil {
+	if o.report.Lost, err = o.lost(); err != nil {
 		return err
 	}
-	if err := errors.Join(b.Host("h1").Start(), b.WaitNodes(ctx, 3)); err != nil {
+	if err := errors.Join(o.Host("h1").Start(), o.WaitNodes(ctx, 3)); err != nil {
 		return err
 	}
-	r.Protected = true
+	o.report.Protected = true
 	if err := o.uninstall(ctx); err != nil {
 		return err
 	}
-	return r.verdict()
+	return o.report.verdict()
 }

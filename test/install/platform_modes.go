@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/test/testbed"
 )
 
 // emulatedModes tests restart mode. It also tests buffer mode if this QEMU takes checkpoints without KVM.
@@ -30,7 +29,7 @@ func (s *scenario) emulatedModes(ctx context.Context) error {
 		return err
 	}
 	for _, mode := range modes {
-		if err := s.protected(ctx, mode, s.powerOff); err != nil {
+		if err := s.protected(ctx, mode, s.failOver); err != nil {
 			return err
 		}
 		r.modes = append(r.modes, "`"+string(mode)+"`")
@@ -50,7 +49,7 @@ func (s *scenario) kvmMode(ctx context.Context) error {
 	if err := s.check(ctx, true); err != nil {
 		return err
 	}
-	if err := s.protected(ctx, core.Buffer, s.powerOff); err != nil {
+	if err := s.protected(ctx, core.Buffer, s.failOver); err != nil {
 		return err
 	}
 	r.hosts, r.ansible, r.modes = r.hosts+", with KVM", "-", []string{"`buffer`"}
@@ -61,7 +60,7 @@ func (s *scenario) kvmMode(ctx context.Context) error {
 // check expects hamgr check to pass. If QEMU cannot take checkpoints, it must recommend restart mode instead.
 func (s *scenario) check(ctx context.Context, hasCheckpoints bool) error {
 	if hasCheckpoints {
-		s.say("hamgr check, on each host")
+		say("hamgr check, on each host")
 		return s.Check(ctx)
 	}
 	text, _ := s.run(ctx, s.at, "hamgr check") // It may fail with this QEMU; only its advice counts.
@@ -73,7 +72,7 @@ func (s *scenario) check(ctx context.Context, hasCheckpoints bool) error {
 
 // protected runs events while the guest is protected in a mode. No acknowledged write may be lost. In buffer mode, a
 // client must also keep its TCP connection, and the guest must not reboot.
-func (s *scenario) protected(ctx context.Context, mode core.Mode, events ...func(context.Context) error) error {
+func (s *scenario) protected(ctx context.Context, mode core.Mode, events ...step) error {
 	if _, err := s.run(ctx, s.at, "hamgr protect g1 --mode "+string(mode)); err != nil {
 		return err
 	}
@@ -95,19 +94,60 @@ func (s *scenario) protected(ctx context.Context, mode core.Mode, events ...func
 }
 
 // withClient keeps one TCP connection open throughout the events.
-func (s *scenario) withClient(events []func(context.Context) error) []func(context.Context) error {
-	var client *testbed.Client
+func (s *scenario) withClient(events []step) []step {
 	connect := func(ctx context.Context) error {
 		s.clients++
-		client = s.StartClient(ctx, 50*time.Millisecond, s.clients)
-		return client.More(ctx, 5)
+		s.client = s.StartClient(ctx, 50*time.Millisecond, s.clients)
+		return s.client.More(ctx, 5)
 	}
-	judge := func(ctx context.Context) error {
-		err := client.More(ctx, 5)
-		if r := client.Stop(); r.TCPReset || r.Error != "" || r.Lost+r.RolledBack > 0 {
-			err = errors.Join(err, fmt.Errorf("the client has noticed: %+v", r))
-		}
+	judge := func(ctx context.Context) error { return errors.Join(s.client.More(ctx, 5), stopClients(s.client)) }
+	return append(append([]step{connect}, events...), judge)
+}
+
+// upgradeToBackports installs newer QEMU and libvirt under a protected guest, one host at a time. QEMU comes first, in
+// restart mode. The failover then boots the guest with the new QEMU, which takes checkpoints under emulation, so
+// libvirt can be upgraded in buffer mode. The old libvirt has defined the guest, and the new one must be able to
+// replicate it.
+func (s *scenario) upgradeToBackports(ctx context.Context) error {
+	if err := s.protected(ctx, core.ModeRestart, s.upgradeEach("qemu-system-x86"), s.failOver); err != nil {
 		return err
 	}
-	return append(append([]func(context.Context) error{connect}, events...), judge)
+	if err := s.protected(ctx, core.Buffer, s.upgradeEach("libvirt-daemon-system libvirt-clients"), s.newReplica,
+		s.failOver); err != nil {
+		return err
+	}
+	r, err := s.row(ctx)
+	if err != nil {
+		return err
+	}
+	r.hosts += ", upgraded to its backports under a protected guest"
+	r.ansible, r.modes = "-", []string{"`restart`", "`buffer`"}
+	s.passed = append(s.passed, r)
+	return nil
+}
+
+// upgradeEach upgrades packages one host at a time. The guest must respond and be protected after each host.
+func (s *scenario) upgradeEach(packages string) step {
+	return func(ctx context.Context) error {
+		for _, h := range s.Nodes() {
+			if _, err := s.run(ctx, h,
+				"DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-download --no-install-recommends -t "+s.Suite+
+					"-backports "+packages); err != nil {
+				return err
+			}
+			if _, err := s.awaitProtected(ctx, h, 0); err != nil {
+				return err
+			}
+			if err := s.written(ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// newReplica starts a new replication session without moving the guest.
+func (s *scenario) newReplica(ctx context.Context) error {
+	_, err := s.run(ctx, s.at, "hamgr solo g1 -- true && hamgr status --wait")
+	return err
 }

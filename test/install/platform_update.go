@@ -5,9 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/lab"
 )
 
 // rollingUpdate updates QEMU and the firmware with the playbook, under a UEFI guest in mode buffer.
@@ -16,7 +20,7 @@ func (s *scenario) rollingUpdate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.protected(ctx, core.Buffer, s.previewUpdate, s.updateHosts, s.powerOff); err != nil {
+	if err := s.protected(ctx, core.Buffer, s.previewUpdate, s.updateHosts, s.failOver); err != nil {
 		return err
 	}
 	r, err := s.row(ctx)
@@ -31,7 +35,7 @@ func (s *scenario) rollingUpdate(ctx context.Context) error {
 
 // previewUpdate expects --check to name the order, and to change nothing.
 func (s *scenario) previewUpdate(ctx context.Context) error {
-	text, err := s.ansible(ctx, "ansible-playbook -i hosts.yml hamgr.hamgr.reboot --check")
+	text, err := s.ownAnsible(ctx, "ansible-playbook -i hosts.yml hamgr.hamgr.reboot --check")
 	if err != nil {
 		return err
 	}
@@ -56,7 +60,7 @@ func (s *scenario) updateHosts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.ansible(ctx, "ansible-playbook -i hosts.yml hamgr.hamgr.reboot"); err != nil {
+	if _, err := s.ownAnsible(ctx, "ansible-playbook -i hosts.yml hamgr.hamgr.reboot"); err != nil {
 		return err
 	}
 	after, err := s.awaitProtected(ctx, s.at, before.Generation)
@@ -101,4 +105,54 @@ func (s *scenario) protectedDuringReboots(ctx context.Context) error {
 		return errors.New("g1 had no replica during the reboot of h2 or h3; see the events in the transcript")
 	}
 	return nil
+}
+
+// downloadUpdates fills the directory $1 for hosts with the root file system $2, using the keys of the root $3. old
+// gets the firmware of Debian's stable release. new becomes an apt repository with the QEMU and firmware of suite $4.
+const downloadUpdates = `set -eu
+out=$1 root=$2 keys=$3/usr/share/keyrings/debian-archive-keyring.gpg suite=$4 state=$PWD
+mirror=$(awk '$1 == "deb" {print $2; exit}' "$root/etc/apt/sources.list")
+for s in stable "$suite"; do echo "deb [signed-by=$keys] $mirror $s main"; done >sources.list
+cat >apt.conf <<END
+Dir::Etc::SourceList "$state/sources.list"; Dir::Etc::SourceParts "/dev/null"; Dir::Etc::Parts "/dev/null";
+Dir::State::Lists "$state/lists"; Dir::State::Status "$root/var/lib/dpkg/status"; Dir::Cache "$state/cache";
+Dir::Cache::Archives "$out/new"; APT::Sandbox::User "root"; Debug::NoLocking "true";
+Acquire::Check-Valid-Until "false"; Acquire::Languages "none";
+END
+export APT_CONFIG=$state/apt.conf
+rm -rf "$out" && mkdir -p lists/partial cache "$out/old" "$out/new/partial"
+apt-get -q update
+apt-get -qy install --download-only --no-install-recommends -t "$suite" qemu-system-x86 qemu-utils ovmf
+cd "$out/old" && apt-get -q download ovmf/stable ipxe-qemu/stable
+cd "$out/new" && apt-get -q download "ipxe-qemu/$suite"
+for deb in *.deb; do
+  name=${deb%%_*}.deb && mv "$deb" "$name" && dpkg-deb -f "$name"
+  printf 'Filename: ./%s\nSize: %s\nSHA256: %s\n\n' "$name" "$(stat -c %s "$name")" "$(sha256sum "$name" | cut -d' ' -f1)"
+done >Packages
+`
+
+// offerUpdates installs the older firmware on each host, and replaces its package sources by the newer packages.
+func (s *scenario) offerUpdates(ctx context.Context) error {
+	say("downloading QEMU and firmware from " + s.updateFrom)
+	usual, err := lab.Prepare(ctx, os.Stdout)
+	if err != nil {
+		return err
+	}
+	hosts, err := s.Prepare(ctx, os.Stdout)
+	if err != nil {
+		return err
+	}
+	err = lab.Kept(ctx, "updates", func(dir string) error {
+		out := filepath.Join(s.Out, "guest", "updates")
+		cmd := exec.CommandContext(ctx, "sh", "-c", downloadUpdates, "download", out, hosts.Root,
+			usual.Root, s.updateFrom)
+		cmd.Dir, cmd.Stdout, cmd.Stderr = dir, s.transcript, s.transcript
+		return cmd.Run()
+	})
+	if err != nil {
+		return fmt.Errorf("download the updates (see the transcript): %w", err)
+	}
+	const offer = "dpkg -i " + shared + "/updates/old/*.deb && rm -f /etc/apt/sources.list.d/* && " +
+		"echo 'deb [trusted=yes] file:" + shared + "/updates/new ./' >/etc/apt/sources.list"
+	return s.runOnEach(ctx, offer)
 }
