@@ -19,7 +19,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func TestAllFormsOfAnAssessmentAgree(t *testing.T) {
+func TestBlockersSayWhatIsWrong(t *testing.T) {
 	for name, c := range map[string]struct {
 		guest apiv1.GuestNeeds
 		code  finding.Code
@@ -38,12 +38,6 @@ func TestAllFormsOfAnAssessmentAgree(t *testing.T) {
 			found, err := b.a.Assess(t.Context(), c.guest)
 			if err != nil || len(found) != 1 || found[0].Code != c.code || !strings.Contains(found.String(), c.text) {
 				t.Fatalf("got %+v (%v), want %s: %s", found, err, c.code, c.text)
-			}
-			_, differs := b.a.Differences(t.Context(), c.guest)
-			for _, err := range []error{b.a.CanTake(t.Context(), c.guest), differs} {
-				if err == nil || apiv1.AsError(err).Code != apiv1.CodeRefused || err.Error() != found.String() {
-					t.Errorf("got %v, want the refusal %q", err, found)
-				}
 			}
 		})
 	}
@@ -98,9 +92,9 @@ func TestUnreportedReleaseRefusesReplica(t *testing.T) {
 	check.Must(t, config.Releases.Load())
 	a := New(node.New(config, noCluster{}))
 	close(a.ready)
-	err := a.CanTake(t.Context(), apiv1.GuestNeeds{Domain: "g1", UUID: "u"})
-	if err == nil || !strings.Contains(err.Error(), "outside the cluster's control") {
-		t.Errorf("got %v, want a refusal that names the release", err)
+	found, err := a.Assess(t.Context(), apiv1.GuestNeeds{Domain: "g1", UUID: "u"})
+	if found.Err() == nil || !strings.Contains(found.String(), "outside the cluster's control") {
+		t.Errorf("got %v (%v), want a blocker that names the release", found, err)
 	}
 }
 
@@ -108,12 +102,9 @@ func TestHostThatHasNotStartedAssessesNothing(t *testing.T) {
 	a := newAgent(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, assessed := a.Assess(ctx, apiv1.GuestNeeds{})
-	_, differs := a.Differences(ctx, apiv1.GuestNeeds{})
-	for _, err := range []error{assessed, differs, a.CanTake(ctx, apiv1.GuestNeeds{})} {
-		if want := a.notStarted().Error(); err == nil || err.Error() != want {
-			t.Errorf("got %v, want %s", err, want)
-		}
+	_, err := a.Assess(ctx, apiv1.GuestNeeds{})
+	if want := a.notStarted().Error(); err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
 	}
 }
 
@@ -210,8 +201,8 @@ func TestFirstBlockerOfAGuest(t *testing.T) {
 func TestSuitableHostReportsItsDifferences(t *testing.T) {
 	g := apiv1.GuestNeeds{Domain: "web1", UUID: newUUID}
 	g.XML, g.Host, g.Around = guestXML("web1", newUUID, 1024, ""), "h2", map[string]string{"filter x": "1"}
-	got, err := candidate(t).a.Differences(t.Context(), g)
-	if want := []string{"lacks the filter x of h2"}; !slices.Equal(got, want) || err != nil {
+	got, err := candidate(t).a.Assess(t.Context(), g)
+	if want := []string{"lacks the filter x of h2"}; !slices.Equal(got.Texts(), want) || got.Err() != nil || err != nil {
 		t.Errorf("got %q (%v), want %q", got, err, want)
 	}
 }

@@ -25,10 +25,10 @@ func TestAdmissionDropsNoAnswer(t *testing.T) {
 	broken := errors.New("libvirt is busy")
 
 	for want, prepare := range map[string]func(*world){
-		"cannot compare h2 with h1: libvirt is busy": assessing(nil, broken),
+		"libvirt is busy": assessing(nil, broken),
 		"h2 has a; b; copy it if web1 needs it": assessing(
 			finding.List{finding.Warn(finding.SetupDiffers, "has a; b")}, nil),
-		"h2 cannot take it: it is full": assessing(finding.List{finding.Block(finding.Memory, "it is full")}, nil),
+		"it is full": assessing(finding.List{finding.Block(finding.Memory, "it is full")}, nil),
 		"h1 cannot examine the guest's bridges: libvirt is busy": func(w *world) {
 			w.nodes["h1"].server.Host.Bridges = func(context.Context, string) ([]apiv1.Bridge, error) { return nil, broken }
 		},
@@ -164,15 +164,6 @@ func TestFailedRequestToTheGuestsHostEndsProtect(t *testing.T) {
 		if _, err := w.client("h1").Protect(t.Context(), q, false); err == nil || !strings.Contains(err.Error(), "busy") {
 			t.Errorf("%s: got %v, want %v", name, err, broken)
 		}
-	}
-}
-
-func TestAssessmentNeedsTheGuestsDescription(t *testing.T) {
-	w, broken := newWorld(t, "h1", "h1", "h2"), errors.New("libvirt is busy")
-	w.nodes["h1"].agent.broken = broken
-	a := admission{Server: w.nodes["h1"].server, st: w.agreed, p: core.Protection{Owner: core.Owner{Primary: "h1"}}}
-	if _, err := a.assess(t.Context(), a.p, "h2"); !errors.Is(err, broken) {
-		t.Errorf("got %v, want %v", err, broken)
 	}
 }
 

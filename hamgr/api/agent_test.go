@@ -18,20 +18,18 @@ import (
 func questions(t *testing.T, name string) map[string]func(hosts.Host) (any, error) {
 	ctx, needs := t.Context(), apiv1.GuestNeeds{Domain: name, Try: true}
 	return map[string]func(hosts.Host) (any, error){
-		"Domain":      func(h hosts.Host) (any, error) { return h.Domain(ctx, name, 7) },
-		"Definition":  func(h hosts.Host) (any, error) { return h.Definition(ctx, name) },
-		"Tune":        func(h hosts.Host) (any, error) { return h.Tune(ctx, name, &apiv1.TuneRequest{}) },
-		"Disks":       func(h hosts.Host) (any, error) { return h.Disks(ctx, name, &apiv1.DisksRequest{KeepOlder: true}) },
-		"Follow":      func(h hosts.Host) (any, error) { return h.Follow(ctx, name, apiv1.GuestChange{Generation: 7}) },
-		"Guests":      func(h hosts.Host) (any, error) { return h.Guests(ctx) },
-		"HookRisks":   func(h hosts.Host) (any, error) { return h.HookRisks(ctx) },
-		"Sightings":   func(h hosts.Host) (any, error) { return h.Sightings(ctx) },
-		"Probe":       func(h hosts.Host) (any, error) { return nil, h.Probe(ctx, core.Probe{}) },
-		"Needs":       func(h hosts.Host) (any, error) { return h.Needs(ctx, name, true) },
-		"CanTake":     func(h hosts.Host) (any, error) { return nil, h.CanTake(ctx, needs) },
-		"Differences": func(h hosts.Host) (any, error) { return h.Differences(ctx, needs) },
-		"Assess":      func(h hosts.Host) (any, error) { return h.Assess(ctx, needs) },
-		"Bridges":     func(h hosts.Host) (any, error) { return h.Bridges(ctx, name) },
+		"Domain":     func(h hosts.Host) (any, error) { return h.Domain(ctx, name, 7) },
+		"Definition": func(h hosts.Host) (any, error) { return h.Definition(ctx, name) },
+		"Tune":       func(h hosts.Host) (any, error) { return h.Tune(ctx, name, &apiv1.TuneRequest{}) },
+		"Disks":      func(h hosts.Host) (any, error) { return h.Disks(ctx, name, &apiv1.DisksRequest{KeepOlder: true}) },
+		"Follow":     func(h hosts.Host) (any, error) { return h.Follow(ctx, name, apiv1.GuestChange{Generation: 7}) },
+		"Guests":     func(h hosts.Host) (any, error) { return h.Guests(ctx) },
+		"HookRisks":  func(h hosts.Host) (any, error) { return h.HookRisks(ctx) },
+		"Sightings":  func(h hosts.Host) (any, error) { return h.Sightings(ctx) },
+		"Probe":      func(h hosts.Host) (any, error) { return nil, h.Probe(ctx, core.Probe{}) },
+		"Needs":      func(h hosts.Host) (any, error) { return h.Needs(ctx, name, true) },
+		"Assess":     func(h hosts.Host) (any, error) { return h.Assess(ctx, needs) },
+		"Bridges":    func(h hosts.Host) (any, error) { return h.Bridges(ctx, name) },
 		"CompareBridges": func(h hosts.Host) (any, error) {
 			return h.CompareBridges(ctx, apiv1.BridgeCheck{Host: "h2", Bridges: []apiv1.Bridge{{Name: "br0"}}})
 		},

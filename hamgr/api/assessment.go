@@ -22,13 +22,14 @@ func (s *Server) sealedAssessment(r *http.Request, q apiv1.GuestNeeds) (any, err
 	return s.Host.Assess(r.Context(), q)
 }
 
-// sealedBackupCheck is sealedAssessment with texts instead of findings.
+// sealedBackupCheck is sealedAssessment for nodes of level 14, which expect blockers as an error, and warnings as texts.
 func (s *Server) sealedBackupCheck(r *http.Request, q apiv1.GuestNeeds) (any, error) {
 	q, err := s.vouchedNeeds(r, q)
 	if err != nil {
 		return nil, err
 	}
-	return s.Host.Differences(r.Context(), q)
+	found, err := s.Host.Assess(r.Context(), q)
+	return found.Texts(), hosts.Objection(found, err)
 }
 
 // vouchedNeeds returns the requirements that this host may check. Files and disks are paths that it opens as root, so
@@ -87,18 +88,6 @@ func (s *Server) checkVouched(r *http.Request, q apiv1.GuestNeeds) error {
 // UnsealingHost returns a copy of h that also accepts sealed definitions when it checks whether it can take a guest.
 func UnsealingHost(h hosts.Host, who *identity.Identity) hosts.Host {
 	unsealing := h
-	unsealing.CanTake = func(ctx context.Context, g apiv1.GuestNeeds) (err error) {
-		if g.XML, err = who.Unseal(g.Domain, g.XML); err != nil {
-			return err
-		}
-		return h.CanTake(ctx, g)
-	}
-	unsealing.Differences = func(ctx context.Context, g apiv1.GuestNeeds) (_ []string, err error) {
-		if g.XML, err = who.Unseal(g.Domain, g.XML); err != nil {
-			return nil, err
-		}
-		return h.Differences(ctx, g)
-	}
 	unsealing.Assess = func(ctx context.Context, g apiv1.GuestNeeds) (_ finding.List, err error) {
 		if g.XML, err = who.Unseal(g.Domain, g.XML); err != nil {
 			return nil, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http/httptest"
+	"slices"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
@@ -56,27 +57,16 @@ func TestAssessmentDecryptsTheDefinitionFirst(t *testing.T) {
 	}
 }
 
-func TestBackupCheckDecryptsTheDefinitionFirst(t *testing.T) {
-	host := UnsealingHost(hoststest.Local(&fakeAgent{}), nil)
-	var q apiv1.GuestNeeds
-	q.XML = sealedXML
-
-	if err := host.CanTake(t.Context(), q); !errors.Is(err, identity.ErrNoHostKey) {
-		t.Errorf("got %v from CanTake without the key, want ErrNoHostKey", err)
-	}
-	if _, err := host.Differences(t.Context(), q); !errors.Is(err, identity.ErrNoHostKey) {
-		t.Errorf("got %v from Differences without the key, want ErrNoHostKey", err)
-	}
-}
-
-func TestBackupCheckStartsATrialOnRequest(t *testing.T) {
+// Nodes of level 14 place replicas by this route, and only the code of its error tells them of a refusal.
+func TestBackupCheckAnswersWithTexts(t *testing.T) {
 	w := newWorld(t, "h1", "h1")
-	w.nodes["h1"].agent.trial = errors.New("QEMU has crashed")
-	for target, wantTrial := range map[string]bool{"/": false, "/?try": true} {
-		r := httptest.NewRequestWithContext(t.Context(), "POST", target, nil)
-		_, err := w.nodes["h1"].server.sealedBackupCheck(r, apiv1.GuestNeeds{Domain: "web1"})
-		if tried := err != nil; tried != wantTrial {
-			t.Errorf("%s: got %v, want a failed trial: %t", target, err, wantTrial)
-		}
+	a := w.nodes["h1"].agent
+	a.trial, a.differs = errors.New("QEMU has crashed"), []string{"lacks a hook"}
+	var got []string
+	err := post(t, w.client("h1"), "/v1/agent/backup-check", apiv1.GuestNeeds{Domain: "web1"}, &got)
+	if err != nil || !slices.Equal(got, a.differs) {
+		t.Errorf("got %q (%v), want %q", got, err, a.differs)
 	}
+	err = post(t, w.client("h1"), "/v1/agent/backup-check?try", apiv1.GuestNeeds{Domain: "web1"}, &got)
+	wantError(t, err, apiv1.CodeRefused, 1, "QEMU has crashed")
 }

@@ -30,34 +30,35 @@ func (s *Server) explain(r *http.Request, p core.Protection) (core.Explanation, 
 	trials, cancelTrials := context.WithTimeout(ctx, trialTimeout)
 	defer cancelTrials()
 
-	reached := s.askCandidates(ctx, s.Cluster.State(), p)
+	suitable := s.askCandidates(ctx, s.Cluster.State(), p)
 	v := s.View()
-	tried := map[string]trial{}
+	var tested []string // by this request
 	v.Unfit = func(q core.Protection, node string) (string, bool) {
-		if why := tried[node].why; why != "" && q.Domain == p.Domain {
-			return why, true
+		if last := v.LastTest(p, node); last.Refused && q.Domain == p.Domain && slices.Contains(tested, node) {
+			return last.Why, true
 		}
 		return asked(q, node)
 	}
-	for { // A failed trial changes the forecast, so repeat until all hosts in it have been tried.
+	for { // A failed test start changes the forecast, so repeat until all hosts in it have been tested.
 		v = s.Candidates.WithTests(v, s.Cluster.State().Nodes)
 		e, err := core.Explain(s.Cluster.State(), v, p.Domain)
 		if err != nil {
 			return e, err
 		}
-		candidates := e.NextBackups()
-		if slices.Contains(reached, p.Backup) {
-			candidates = append(candidates, p.Backup)
-		}
-		// The forecast avoids the hosts on which a test start has failed, but their reasons belong in the explanation.
-		avoided := slices.DeleteFunc(slices.Clone(reached), func(host string) bool {
-			return !isCandidate(p, host) || v.LastTest(p, host).Why == "" || slices.Contains(candidates, host)
+		candidates := append(e.NextBackups(), s.reached(s.Cluster.State(), []string{p.Backup})...)
+		// The forecast avoids the hosts on which a test start has failed, but they may have been repaired.
+		next := slices.DeleteFunc(slices.Collect(maps.Keys(suitable)), func(host string) bool {
+			return slices.Contains(tested, host) || !slices.Contains(candidates, host) && v.LastTest(p, host).Why == ""
 		})
-		if s.tryStandbys(trials, p, append(avoided, candidates...), tried) {
+		if len(next) > 0 {
+			tested = append(tested, next...)
+			hosts.Ask(next, func(host string) (core.TestResult, error) {
+				return s.Candidates.Test(trials, s.Cluster.State(), p, host), nil
+			})
 			continue
 		}
 		for _, node := range candidates {
-			for _, what := range tried[node].differs {
+			for _, what := range suitable[node].Texts() {
 				e.Differ = append(e.Differ, core.Unfit{Node: node, Why: what})
 			}
 		}
@@ -90,34 +91,3 @@ const (
 	// timeout does not disqualify a host, because a slow host can still be a good backup host.
 	trialTimeout = explainTimeout - 3*time.Second
 )
-
-// trial is the result of a test start on a host.
-type trial struct {
-	why     string   // why the standby did not start; empty if it did
-	differs []string // configuration that differs on the host
-}
-
-// tryStandbys concurrently runs a trial on each named host that is not in tried, and adds the results to tried. It
-// reports whether it has added any.
-func (s *Server) tryStandbys(ctx context.Context, p core.Protection, names []string, tried map[string]trial) bool {
-	needs, err := hosts.Wanted(ctx, s.host(p.Primary), s.Cluster.State(), p)
-	if err != nil { // askCandidates has already recorded this error for each host.
-		return false
-	}
-	untried := slices.DeleteFunc(slices.Clone(names), func(host string) bool {
-		_, done := tried[host]
-		return done
-	})
-	answers := hosts.Ask(untried, func(host string) (trial, error) {
-		if result := s.Candidates.Test(ctx, s.Cluster.State(), p, host); result.Refused {
-			return trial{why: result.Why}, nil
-		}
-		differs, err := s.host(host).Differences(ctx, needs)
-		if err != nil && ctx.Err() == nil {
-			return trial{err.Error(), differs}, nil
-		}
-		return trial{differs: differs}, nil
-	})
-	maps.Copy(tried, answers)
-	return len(answers) > 0
-}

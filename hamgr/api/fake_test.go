@@ -294,8 +294,7 @@ func (n *node) Faults() []core.Unfit {
 
 // fakeAgent knows domains by name; broken is what it says to everything else.
 type fakeAgent struct {
-	trialLimit *atomic.Int64  // if set, it receives the time limit of each test standby
-	awaited    *atomic.Uint64 // if set, it receives the index of each call to Domain
+	awaited *atomic.Uint64 // if set, it receives the index of each call to Domain
 
 	older   string // the file from which guests run instead of their newest
 	taken   map[string]string
@@ -431,11 +430,21 @@ func (a *fakeAgent) Needs(_ context.Context, name string, copyShared bool) (apiv
 	return apiv1.GuestNeeds{Domain: name, Needs: apiv1.Needs{Disks: []apiv1.Disk{{Target: fmt.Sprint(copyShared)}}}}, a.broken
 }
 
-func (a *fakeAgent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
-	if deadline, limited := ctx.Deadline(); limited && a.trialLimit != nil {
-		a.trialLimit.Store(int64(time.Until(deadline)))
+func (a *fakeAgent) Assess(_ context.Context, g apiv1.GuestNeeds) (found finding.List, _ error) {
+	why := a.backup
+	if g.Try {
+		why = cmp.Or(why, a.trial)
 	}
-	return a.differs, a.CanTake(ctx, g)
+	if a.unencrypted && len(g.MustEncrypt) > 0 {
+		why = errors.New("not on dm-crypt")
+	}
+	if why != nil {
+		return finding.List{finding.Block(finding.Unknown, "%v", why)}, nil
+	}
+	for _, text := range a.differs {
+		found = append(found, finding.Warn(finding.SetupDiffers, "%s", text))
+	}
+	return found, nil
 }
 
 func (a *fakeAgent) Bridges(context.Context, string) ([]apiv1.Bridge, error) {
@@ -456,16 +465,6 @@ func (a *fakeAgent) Paths(_ context.Context, to []string) (p apiv1.Paths, err er
 		p.To = append(p.To, apiv1.Path{To: name, MTU: 1500})
 	}
 	return p, a.broken
-}
-
-func (a *fakeAgent) CanTake(_ context.Context, g apiv1.GuestNeeds) error {
-	if a.unencrypted && len(g.MustEncrypt) > 0 {
-		return hosts.Refused(errors.New("not on dm-crypt"))
-	}
-	if g.Try {
-		return hosts.Refused(cmp.Or(a.backup, a.trial))
-	}
-	return hosts.Refused(a.backup)
 }
 
 func (a *fakeAgent) Probe(context.Context, core.Probe) error { return hosts.Refused(a.probe) }

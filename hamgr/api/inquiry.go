@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -11,13 +10,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
 // inquiry asks hosts whether they can take guests, for one request. Asking every host about every guest would take
 // minutes in a large cluster. So the request's calculation first assumes that all hosts can, and only the hosts that it
-// has relied on are asked. It is then repeated with their answers.
+// has relied on are asked. It is then repeated with their answers. These end with the request, because they may concern a
+// policy that is only proposed, and the leader must not act on them.
 type inquiry struct {
 	*Server
 	st    core.State
@@ -37,8 +38,9 @@ type question struct{ guest, host string }
 
 // verdict is the result of a question.
 type verdict struct {
-	kind verdictKind
-	why  string
+	kind     verdictKind
+	why      string
+	warnings finding.List // of a suitable host
 }
 
 type verdictKind int
@@ -99,7 +101,7 @@ func (q *inquiry) view(v core.View, open map[string][]string) core.View {
 				return "", true
 			}
 			if open == nil {
-				answer = verdict{unanswered, "there was no time to check it"}
+				answer = verdict{kind: unanswered, why: "there was no time to check it"}
 				q.verdicts[question{moved.Domain, host}] = answer
 			} else if !slices.Contains(open[moved.Domain], host) {
 				open[moved.Domain] = append(open[moved.Domain], host)
@@ -145,20 +147,17 @@ func (q *inquiry) ask(ctx context.Context, chosen map[string][]string) {
 // askAbout asks the first hosts about a guest. If one of them is unsuitable or slow, it also asks all the others, so that
 // the next calculation is the last one for this guest.
 func (q *inquiry) askAbout(ctx context.Context, p core.Protection, first, reachable []string) {
-	at := q.Candidates.Hosts()
-	needs, unknown := at.Needs(ctx, q.st, p)
-	if unknown != nil {
-		unknown = fmt.Errorf("cannot determine what %s needs: %w", p.Domain, unknown)
-	}
+	ask := q.Candidates.Question(ctx, q.st, p)
 	q.refreshPools(p, p.Primary) // After a move, the guest's present host is a candidate too.
 
 	askAll := func(names []string) (allSuitable bool) {
 		answers := hosts.Ask(names, func(host string) (verdict, error) {
-			if unknown != nil {
-				return verdictOn(ctx, unknown), nil
+			warnings, err := ask(host)
+			if err != nil {
+				return verdictOn(ctx, err), nil
 			}
 			q.refreshPools(p, host)
-			return verdictOn(ctx, at.CanTake(ctx, q.st.Nodes[host], needs)), nil
+			return verdict{warnings: warnings}, nil
 		})
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -191,14 +190,11 @@ func (q *inquiry) askAbout(ctx context.Context, p core.Protection, first, reacha
 
 // verdictOn classifies the error of a question.
 func verdictOn(ctx context.Context, err error) verdict {
-	switch {
-	case err == nil:
-		return verdict{}
-	case isCode(err, apiv1.CodeUnreachable), isCode(err, apiv1.CodeUnknown), errors.Is(err, context.DeadlineExceeded),
-		ctx.Err() != nil:
-		return verdict{unanswered, "it could not be checked: " + err.Error()}
+	if isCode(err, apiv1.CodeUnreachable) || isCode(err, apiv1.CodeUnknown) || errors.Is(err, context.DeadlineExceeded) ||
+		ctx.Err() != nil {
+		return verdict{kind: unanswered, why: "it could not be checked: " + err.Error()}
 	}
-	return verdict{refused, err.Error()}
+	return verdict{kind: refused, why: err.Error()}
 }
 
 // refreshPools asks a host for its free space once, if the guest has disks in pools.

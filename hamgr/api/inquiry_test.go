@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -36,7 +37,7 @@ func newAskedWorld(t *testing.T, guests int) *askedWorld {
 	w := &askedWorld{world: newWorld(t, "h1", names...), t: t}
 	w.answer = func(context.Context, question) error { return nil }
 	for name, n := range w.nodes {
-		n.server.Host.Differences = func(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
+		n.server.Host.Assess = func(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 			w.asking.Lock()
 			if g.Try {
 				w.started = append(w.started, question{g.Domain, name})
@@ -45,10 +46,6 @@ func newAskedWorld(t *testing.T, guests int) *askedWorld {
 			}
 			w.asking.Unlock()
 			return nil, w.answer(ctx, question{g.Domain, name})
-		}
-		n.server.Host.CanTake = func(ctx context.Context, g apiv1.GuestNeeds) error {
-			_, err := n.server.Host.Differences(ctx, g)
-			return err
 		}
 	}
 	for i := range guests {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -34,7 +35,7 @@ func (h *scriptedHosts) Needs(context.Context, core.State, core.Protection) (jso
 	return nil, h.needs
 }
 
-func (h *scriptedHosts) CanTake(_ context.Context, n core.Node, _ json.RawMessage) error {
+func (h *scriptedHosts) Assess(_ context.Context, n core.Node, _ json.RawMessage) (finding.List, error) {
 	h.mu.Lock()
 	h.asked, h.active, h.most = append(h.asked, n.Name), h.active+1, max(h.most, h.active+1)
 	h.mu.Unlock()
@@ -42,7 +43,7 @@ func (h *scriptedHosts) CanTake(_ context.Context, n core.Node, _ json.RawMessag
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.active--
-	return h.answers[n.Name]
+	return nil, h.answers[n.Name]
 }
 
 func (h *scriptedHosts) askedHosts() string {
@@ -251,7 +252,8 @@ func TestFailedPreviewMeansARebootOnlyInRestartMode(t *testing.T) {
 		}
 		s, h := &Server{Node: "h1"}, &scriptedHosts{answers: map[string]error{"g0": errTimeout, "g1": errTimeout}}
 		s.Host.PreviewMove = func(ctx context.Context, name, _ string) (apiv1.MovePreview, error) {
-			return apiv1.MovePreview{OwnImages: true}, h.CanTake(ctx, core.Node{Name: name}, nil)
+			_, err := h.Assess(ctx, core.Node{Name: name}, nil)
+			return apiv1.MovePreview{OwnImages: true}, err
 		}
 		s.preview(t.Context(), w, func(core.Protection) string { return "h2" })
 		for name := range w.st.Protections {

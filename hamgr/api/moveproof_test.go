@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/check"
@@ -77,14 +78,12 @@ func TestMoveToTheBackupHostMakesOneTestStart(t *testing.T) {
 }
 
 func onTestStart(w *world, host string, start func() error) {
-	h := &w.nodes[host].server.Host
-	h.CanTake = func(_ context.Context, g apiv1.GuestNeeds) error {
+	w.nodes[host].server.Host.Assess = func(_ context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 		if g.Try {
-			return start()
+			return nil, start()
 		}
-		return nil
+		return nil, nil
 	}
-	h.Differences = func(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) { return nil, h.CanTake(ctx, g) }
 }
 
 func TestOnlyAHandoverWithANextReplicaIsProved(t *testing.T) {

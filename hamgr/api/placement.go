@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -49,14 +50,11 @@ func (q *inquiry) chooseBackup(
 	return backup, why, err
 }
 
-// askCandidates asks all possible backup hosts whether they can take the guest, and stores the answers in s.Candidates.
-// It returns all reachable hosts. It is for explanations, which list every host; decisions use an inquiry.
-func (s *Server) askCandidates(ctx context.Context, st core.State, p core.Protection) []string {
+// askCandidates asks all possible backup hosts whether they can take the guest, as in Candidates.Ask. It is for
+// explanations, which list every host; decisions use an inquiry.
+func (s *Server) askCandidates(ctx context.Context, st core.State, p core.Protection) map[string]finding.List {
 	ctx, cancel := context.WithTimeout(ctx, candidatesTimeout)
 	defer cancel()
 	nodes, _ := s.reachableNodes(st)
-	s.Candidates.Ask(ctx, st, p, slices.DeleteFunc(slices.Clone(nodes), func(n string) bool {
-		return n == p.Primary || p.Pinned != "" && n != p.Pinned
-	}))
-	return nodes
+	return s.Candidates.Ask(ctx, st, p, slices.DeleteFunc(nodes, func(host string) bool { return !isCandidate(p, host) }))
 }

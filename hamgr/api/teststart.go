@@ -139,7 +139,7 @@ func onlyBusy(err error) error {
 }
 
 // hasReplica excludes a guest's backup host from an inquiry.
-var hasReplica = verdict{refused, "it cannot test-start the guest beside its replica"}
+var hasReplica = verdict{kind: refused, why: "it cannot test-start the guest beside its replica"}
 
 // whyNoOtherHost says why the guest passes its test start on no host besides its backup host. It returns "" if it does,
 // or if no host is suitable enough to be tested. The error is that of busyTesting.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
@@ -200,7 +201,7 @@ func TestExplainSharesItsTestStartWithTheLeader(t *testing.T) {
 
 func TestMoveNeedsAnAnswerToItsTestStart(t *testing.T) {
 	w := newAskedWorld(t, 1)
-	w.nodes["h5"].server.Host.Differences = func(_ context.Context, g apiv1.GuestNeeds) ([]string, error) {
+	w.nodes["h5"].server.Host.Assess = func(_ context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 		if g.Try {
 			return nil, errTimeout
 		}
@@ -227,7 +228,7 @@ func TestSlowTestStartDelaysARequestInsteadOfFailingIt(t *testing.T) {
 			defer stopWaiting()
 			finished := make(chan struct{})
 			for _, n := range w.nodes {
-				n.server.Host.Differences = func(_ context.Context, g apiv1.GuestNeeds) ([]string, error) {
+				n.server.Host.Assess = func(_ context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 					if g.Try {
 						stopWaiting()
 						select {

@@ -19,9 +19,9 @@ func countChecks(w *world, names ...string) (starts, questions *atomic.Int32) {
 	starts, questions = new(atomic.Int32), new(atomic.Int32)
 	for _, name := range names {
 		n := w.nodes[name]
-		n.server.Host.Differences = func(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
+		n.server.Host.Assess = func(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
 			map[bool]*atomic.Int32{true: starts, false: questions}[g.Try].Add(1)
-			return n.agent.Differences(ctx, g)
+			return n.agent.Assess(ctx, g)
 		}
 	}
 	return starts, questions
@@ -59,8 +59,8 @@ func TestExplainAsksNoMoreAboutAPinnedGuestAfterARefusal(t *testing.T) {
 		w.setGuest("web1", func(p *core.Protection) { p.Pinned = "h2" })
 		starts, questions := countChecks(w, "h2", "h3")
 		check.Must(t, w.client("h2").Do(t.Context(), http.MethodGet, "/v1/protections/web1/explain", nil, new(core.Explanation)))
-		if starts.Load() != 1 || questions.Load() != 2 {
-			t.Errorf("%s: got %d test starts and %d questions, want 1 and 2", host, starts.Load(), questions.Load())
+		if starts.Load() != 1 || questions.Load() != 1 {
+			t.Errorf("%s: got %d test starts and %d questions, want one of each", host, starts.Load(), questions.Load())
 		}
 	}
 }

@@ -85,7 +85,7 @@ func TestSudoIsOnlyAdvisedWhereItHelps(t *testing.T) {
 
 func TestOnlyATrialStartMayTakeAMinute(t *testing.T) {
 	for path, want := range map[string]time.Duration{
-		"/v1/agent/backup-check": apiv1.CallTimeout, "/v1/agent/backup-check?try": 90 * time.Second,
+		"/v1/agent/assessment": apiv1.CallTimeout, "/v1/agent/assessment?try": 90 * time.Second,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			silent, conn := net.Pipe()

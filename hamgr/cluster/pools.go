@@ -36,6 +36,3 @@ func (c *Candidates) lastPools(nodes map[string]core.Node, now time.Time) func(n
 		return last.pools
 	}
 }
-
-// Hosts returns the means to ask the hosts, for a caller that must tell a timeout from a refusal.
-func (c *Candidates) Hosts() Hosts { return c.hosts }

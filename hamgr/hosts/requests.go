@@ -243,12 +243,8 @@ type Host struct {
 	// users' requests. Their routes are in api/routes.go, and hostcall.Connect lists their remote calls.
 
 	// Assess returns the blockers that keep this host from being a guest's backup host, or else warnings about what would
-	// differ for the guest here. It changes nothing. CanTake and Differences are its forms without findings.
+	// differ for the guest here. It changes nothing. An error means that the host could not tell.
 	Assess func(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error)
-	// CanTake returns nil if this host can be a guest's backup host, and otherwise a [Refused] error with the reason.
-	CanTake func(ctx context.Context, g apiv1.GuestNeeds) error
-	// Differences returns the error of CanTake, or else the configuration that would differ on this host.
-	Differences func(ctx context.Context, g apiv1.GuestNeeds) ([]string, error)
 	// Tune lists the changes to a guest's definition that would shorten its pauses. With q, it applies them.
 	Tune func(ctx context.Context, name string, q *apiv1.TuneRequest) (apiv1.Tuning, error)
 	// Disks returns the files that a guest last ran from. With q, it chooses the files for the next start.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/client"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/config"
@@ -38,9 +39,7 @@ func (fakeHost) Watch(*detector.Config, Parts) {}
 
 func (fakeHost) Start(n *Node, part Parts) (hosts.Host, error) {
 	part("host", n.Join)
-	h := hoststest.With(newWitnessHandlers(n.Config, n.Network), fakeAgent{})
-	h.Assess = hoststest.Local(fakeAgent{}).Assess
-	return h, nil
+	return hoststest.With(newWitnessHandlers(n.Config, n.Network), fakeAgent{}), nil
 }
 
 type fakeAgent struct{}
@@ -51,9 +50,9 @@ func (fakeAgent) Needs(_ context.Context, name string, _ bool) (apiv1.GuestNeeds
 	return apiv1.GuestNeeds{Domain: name, Needs: apiv1.Needs{XML: secretXML}}, nil
 }
 
-// Differences reports whether libvirt would have received the right definition.
-func (fakeAgent) Differences(_ context.Context, g apiv1.GuestNeeds) ([]string, error) {
-	return []string{fmt.Sprint("readable: ", g.XML == secretXML)}, nil
+// Assess reports whether libvirt would have received the right definition.
+func (fakeAgent) Assess(_ context.Context, g apiv1.GuestNeeds) (finding.List, error) {
+	return finding.List{finding.Warn(finding.SetupDiffers, "readable: %t", g.XML == secretXML)}, nil
 }
 
 // observed is a Role that reveals its Node.

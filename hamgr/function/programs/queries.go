@@ -11,7 +11,6 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/vnf"
 	"github.com/hamgr/hamgr/hamgr/vnf/talk"
 	"github.com/hamgr/hamgr/internal/nameuuid"
@@ -47,14 +46,6 @@ func (f *Functions) Needs(ctx context.Context, name string, copyShared bool) (ap
 	return f.agent.Needs(ctx, name, copyShared)
 }
 
-// CanTake returns an error if this host cannot be the backup host of a guest or function.
-func (f *Functions) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
-	if g.Function == nil {
-		return f.agent.CanTake(ctx, g)
-	}
-	return hosts.Refused(f.checkProgram(g.Domain, *g.Function))
-}
-
 // Assess returns what keeps this host from being the backup host of a guest or function, or else what would differ
 // here.
 func (f *Functions) Assess(ctx context.Context, g apiv1.GuestNeeds) (finding.List, error) {
@@ -70,18 +61,6 @@ func (f *Functions) Assess(ctx context.Context, g apiv1.GuestNeeds) (finding.Lis
 		return finding.List{differs}, nil
 	}
 	return nil, nil
-}
-
-// Differences returns the error of CanTake, or the differences that do not prevent a failover.
-func (f *Functions) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
-	if g.Function == nil {
-		return f.agent.Differences(ctx, g)
-	}
-	found, err := f.Assess(ctx, g)
-	if err := cmp.Or(err, found.Err()); err != nil {
-		return nil, hosts.Refused(err)
-	}
-	return found.Texts(), nil
 }
 
 // checkProgram returns an error if the local program cannot be the peer of other, the status of the program on another

@@ -35,7 +35,7 @@ func Connect(host any, table []Request, c Client) {
 	for name, call := range map[string]any{
 		"Tune": c.TuneHere, "Disks": c.DisksHere, "MoveDisks": c.MoveDisksHere,
 		"Snapshot": c.SnapshotHere, "Rehearse": c.Rehearse,
-		"Needs": p.Needs, "CanTake": p.CanTake, "Differences": p.Differences, "Assess": p.Assess,
+		"Needs": p.Needs, "Assess": p.Assess,
 		"ReadSnapshot": func(ctx context.Context, id string, q apiv1.SnapshotRead) (apiv1.Octets, error) {
 			return c.ReadSnapshot(ctx, "", id, q)
 		},

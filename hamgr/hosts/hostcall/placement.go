@@ -27,18 +27,6 @@ func (p placement) Needs(ctx context.Context, name string, copyShared bool) (g a
 	return g, err
 }
 
-// CanTake implements hosts.Host.CanTake.
-func (p placement) CanTake(ctx context.Context, g apiv1.GuestNeeds) error {
-	_, err := p.Differences(ctx, g)
-	return err
-}
-
-// Differences implements hosts.Host.Differences.
-func (p placement) Differences(ctx context.Context, g apiv1.GuestNeeds) (list []string, err error) {
-	err = p.post(ctx, "/v1/agent/backup-check", g, &list)
-	return list, err
-}
-
 // Assess implements hosts.Host.Assess.
 func (p placement) Assess(ctx context.Context, g apiv1.GuestNeeds) (found finding.List, err error) {
 	err = p.post(ctx, "/v1/agent/assessment", g, &found)

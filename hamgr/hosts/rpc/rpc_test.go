@@ -39,7 +39,7 @@ func TestNewerNeeds(t *testing.T) {
 	at := hosts.At(func(core.Node) hosts.Host { return Over(client.NewClient(newer.URL, nil)) })
 	said, err := at.Needs(t.Context(), core.State{}, core.Protection{})
 	if err == nil {
-		err = at.CanTake(t.Context(), core.Node{}, said)
+		_, err = at.Assess(t.Context(), core.Node{}, said)
 	}
 	if err != nil || string(asked) != needs {
 		t.Errorf("got the request %s and the error %v, want %s", asked, err, needs)

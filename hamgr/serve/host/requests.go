@@ -51,8 +51,6 @@ func agentRequests(a *agent.Agent) hosts.Host {
 		Failovers:        a.Failovers,
 		HookRisks:        a.HookRisks,
 		Assess:           a.Assess,
-		CanTake:          a.CanTake,
-		Differences:      a.Differences,
 		Tune:             a.Tune,
 		Disks:            a.Disks,
 		MoveDisks:        a.MoveDisks,
@@ -79,8 +77,6 @@ func allRequests(
 	h.Stats = functions.Stats
 	h.History = functions.History
 	h.Assess = functions.Assess
-	h.CanTake = functions.CanTake
-	h.Differences = functions.Differences
 	h.MeetFunction = functions.MeetFunction
 	h.ServeFunction = functions.ServeFunction
 

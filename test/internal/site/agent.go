@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/serve"
 	"github.com/hamgr/hamgr/internal/wait"
@@ -151,13 +152,9 @@ func (*agent) Needs(_ context.Context, name string, _ bool) (apiv1.GuestNeeds, e
 	return apiv1.GuestNeeds{Domain: name, Needs: apiv1.Needs{XML: strings.Repeat("<device type='x'/>", 400)}}, nil
 }
 
-func (a *agent) CanTake(context.Context, apiv1.GuestNeeds) error {
+func (a *agent) Assess(context.Context, apiv1.GuestNeeds) (finding.List, error) {
 	a.checks.Add(1)
-	return nil
-}
-
-func (a *agent) Differences(ctx context.Context, g apiv1.GuestNeeds) ([]string, error) {
-	return nil, a.CanTake(ctx, g)
+	return nil, nil
 }
 
 func (*agent) Disks(context.Context, string, *apiv1.DisksRequest) (apiv1.GuestDisks, error) {

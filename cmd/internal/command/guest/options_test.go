@@ -301,7 +301,10 @@ type willingCandidates struct{}
 func (willingCandidates) Needs(context.Context, core.State, core.Protection) (json.RawMessage, error) {
 	return nil, nil
 }
-func (willingCandidates) CanTake(context.Context, core.Node, json.RawMessage) error { return nil }
+
+func (willingCandidates) Assess(context.Context, core.Node, json.RawMessage) (finding.List, error) {
+	return nil, nil
+}
 
 func (willingCandidates) TestStart(context.Context, core.State, core.Protection, string) error {
 	return nil

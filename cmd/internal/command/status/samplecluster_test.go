@@ -15,6 +15,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/api"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -145,9 +146,7 @@ func (h *sampleHost) liveness() map[string]api.NodeLiveness {
 	return live
 }
 
-func (*sampleHost) CanTake(context.Context, apiv1.GuestNeeds) error { return nil }
-
-func (*sampleHost) Differences(context.Context, apiv1.GuestNeeds) ([]string, error) { return nil, nil }
+func (*sampleHost) Assess(context.Context, apiv1.GuestNeeds) (finding.List, error) { return nil, nil }
 
 func (*sampleHost) Bridges(context.Context, string) ([]apiv1.Bridge, error) { return nil, nil }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/wait"
 )
 
@@ -58,7 +59,7 @@ func watchResumable(l *link, problem *cause) {
 func checkBootable(l *link, needs apiv1.GuestNeeds, problem *cause) {
 	ctx, cancel := context.WithTimeout(l.ctx, bootCheckTimeout)
 	defer cancel()
-	err := l.backupHost().CanTake(ctx, needs)
+	err := hosts.Objection(l.backupHost().Assess(ctx, needs))
 	switch {
 	case err == nil:
 		problem.set("")

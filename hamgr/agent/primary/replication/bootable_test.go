@@ -9,33 +9,32 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/hosts/hoststest"
 )
 
-type bootingHost struct{ err error }
-
-func (h bootingHost) CanTake(context.Context, apiv1.GuestNeeds) error { return h.err }
-
 func TestUnbootableGuestIsReportedOnce(t *testing.T) {
 	f := newFixture(t, core.ModeRestart)
 	const first = "h2 could not boot it now: 100 huge pages are free"
 	for _, step := range []struct {
-		err  error
-		want string
+		found finding.List
+		err   error
+		want  string
 	}{
-		{errors.New("no answer"), ""},
-		{hosts.Refused(errors.New("100 huge pages are free")), first},
-		{hosts.Refused(errors.New("99 huge pages are free")), first},
-		{errors.New("no answer"), first},
-		{nil, ""},
+		{nil, errors.New("no answer"), ""},
+		{finding.List{finding.Block(finding.HugePages, "100 huge pages are free")}, nil, first},
+		{finding.List{finding.Block(finding.HugePages, "99 huge pages are free")}, nil, first},
+		{nil, errors.New("no answer"), first},
+		{finding.List{finding.Warn(finding.SetupDiffers, "lacks a hook")}, nil, ""},
 	} {
-		f.link.node.Host = func(core.Node) hosts.Host { return hoststest.Local(bootingHost{step.err}) }
+		assess := func(context.Context, apiv1.GuestNeeds) (finding.List, error) { return step.found, step.err }
+		f.link.node.Host = func(core.Node) hosts.Host { return hosts.Host{Assess: assess} }
 		checkBootable(f.link, apiv1.GuestNeeds{Domain: "g1"}, f.writes.unbootable)
 		f.degraded.report(f.cluster.policy, "")
 		if got := f.degraded.unbootable.get(); got != step.want {
-			t.Errorf("%v: got %q, want %q", step.err, got, step.want)
+			t.Errorf("%+v: got %q", step, got)
 		}
 	}
 
