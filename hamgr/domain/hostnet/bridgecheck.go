@@ -133,16 +133,12 @@ func listenForProbes(ctx context.Context, local *segment, remote apiv1.Bridge, h
 }
 
 // Unheard returns the message for a guest whose host's probes reach none of the other hosts.
-func Unheard(own []apiv1.Bridge, otherHosts []string) string {
+func Unheard(own apiv1.Bridge, otherHosts []string) string {
 	slices.Sort(otherHosts)
-	var problems []string
-	for _, b := range own {
-		advice := "; check that the switch has this host's port in the same VLAN as theirs"
-		if b.Routed {
-			advice = ": " + noUplinkMessage(b.Name)
-		}
-		problems = append(problems,
-			fmt.Sprintf("probes from %s do not arrive at %s%s", b.Name, strings.Join(otherHosts, " and "), advice))
+	advice := "; check that the switch has this host's port in the same VLAN as theirs"
+	if own.Routed {
+		advice = ": " + noUplinkMessage(own.Name)
 	}
-	return "other hosts cannot reach it: " + strings.Join(problems, "; ")
+	return fmt.Sprintf("other hosts cannot reach it: probes from %s do not arrive at %s%s",
+		own.Name, strings.Join(otherHosts, " and "), advice)
 }

@@ -22,9 +22,9 @@ const (
 	listenTimeout = 2 * time.Second        // how long the other host waits for a probe
 )
 
-// Bridges is like Probe, but also tests which packets each bridge drops. Its probes outlast ctx.
+// Bridges is like probeBridges, but also tests which packets each bridge drops. Its probes outlast ctx.
 func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
-	bridges, err = Probe(context.WithoutCancel(ctx), nics)
+	bridges, err = probeBridges(context.WithoutCancel(ctx), nics)
 	if err != nil {
 		return nil, err
 	}
@@ -36,9 +36,21 @@ func Bridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error
 	return bridges, nil
 }
 
-// Probe describes the bridges of a guest on this host, and starts broadcasting probes from them. The probes
+// Probe is probeBridges for one interface. It returns no bridge if the interface itself is cut off.
+func Probe(ctx context.Context, n NIC) ([]apiv1.Bridge, error) {
+	links, err := listLinks()
+	if err != nil {
+		return nil, err
+	}
+	if problem, err := attachmentProblem(ctx, n, links); problem != "" || err != nil {
+		return nil, err
+	}
+	return probeBridges(ctx, []NIC{n})
+}
+
+// probeBridges describes the bridges of a guest on this host, and starts broadcasting probes from them. The probes
 // continue in the background for probeDuration, or until ctx ends.
-func Probe(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
+func probeBridges(ctx context.Context, nics []NIC) (bridges []apiv1.Bridge, err error) {
 	links, err := listLinks()
 	if err != nil {
 		return nil, err

@@ -52,7 +52,7 @@ func testBridgeKind(host bridge.Host, openVSwitch bool, kind bridgeKind) {
 				must(err)
 			}
 		}, func(frame []byte) bool { return bytes.Equal(frame, rarpFrame(guest)) })
-		bridges, err := Probe(host.Context(), nics)
+		bridges, err := Probe(host.Context(), nics[0])
 		must(err)
 		awaitFrame(host, "switch", "a probe", func() {}, func(frame []byte) bool {
 			return net.HardwareAddr(frame[sourceOffset:etherTypeOffset]).String() == bridges[0].MAC
@@ -84,6 +84,29 @@ func wantBackupProblem(host bridge.Host, remote apiv1.Bridge, want string) {
 	found, err := CheckBridges(host.Context(), q)
 	if got := found.String(); err != nil || !strings.Contains(got, want) || (got == "") != (want == "") {
 		host.Errorf("%+v: got %q (%v), want %q", remote, got, err, want)
+	}
+}
+
+func TestOnlyAnAttachedTapIsProbed(t *testing.T) {
+	host := bridge.NewHost(t)
+	host.Bridge("virbr0")
+	host.Tap("vnet0", "virbr0")
+	host.Tap("vnetDetached", "")
+	host.Tap("vnetDown", "virbr0")
+	host.Up("vnet0", "vnetDetached")
+	host.Must(netlink.LinkSetDown(host.Link("vnetDown")))
+	for tap, want := range map[string]int{"vnet0": 1, "vnetDetached": 0, "vnetDown": 0, "gone": 0} {
+		if got, err := Probe(t.Context(), NIC{Tap: tap, Bridge: "virbr0"}); len(got) != want || err != nil {
+			t.Errorf("%s: got %+v (%v), want %d bridges", tap, got, err, want)
+		}
+	}
+}
+
+func TestUnheardAdvisesByTheUplink(t *testing.T) {
+	for routed, want := range map[bool]string{false: "at h2 and h3; check that", true: "at h2 and h3: its bridge br0"} {
+		if got := Unheard(apiv1.Bridge{Name: "br0", Routed: routed}, []string{"h3", "h2"}); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
+		}
 	}
 }
 

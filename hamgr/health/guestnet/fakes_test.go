@@ -35,8 +35,9 @@ type site struct {
 	watchers         int
 	clones           int // further guests like g1
 	broadcasts       int
-	listens          int  // requests to listen for a broadcast
-	filtered         bool // the switches drop probes, but not broadcasts
+	listens          int    // requests to listen for a broadcast
+	filtered         bool   // the switches drop probes, but not broadcasts
+	held, detached   string // the guest whose output is buffered, and the one whose tap is in no bridge
 }
 
 type fakeHost struct {
@@ -136,7 +137,11 @@ func (s *site) host(n core.Node) hosts.Host {
 		s.do(func() {
 			s.listens++
 			h := s.hosts[n.Name[1]-'1']
-			if err = h.listenErr; err == nil && !s.hosts[q.Host[1]-'1'].reaches(h) {
+			from := q.Bridges[0].MAC
+			if err = h.listenErr; from == "" && !q.Backup {
+				err = errors.New("it cannot listen")
+			}
+			if err == nil && from != "" && (from == s.held || !s.hosts[q.Host[1]-'1'].reaches(h)) {
 				problems = []string{fmt.Sprint(h.name, " misses ", q.Bridges[0].Name, " ", q.Hear && q.Backup)}
 			}
 		})
@@ -148,11 +153,14 @@ func (h *fakeHost) reaches(other *fakeHost) bool {
 	return !h.mute && !other.deaf && h.island == other.island
 }
 
-func (h *fakeHost) broadcast(_ context.Context, nics []hostnet.NIC) (bridges []apiv1.Bridge, err error) {
+func (h *fakeHost) broadcast(_ context.Context, nic hostnet.NIC) (bridges []apiv1.Bridge, err error) {
 	h.site.do(func() {
 		h.site.broadcasts++
-		if err = h.readErr; nics[0].Tap != "gone" {
-			bridges = []apiv1.Bridge{{Name: nics[0].Bridge}}
+		if err = h.readErr; nic.Tap != h.site.detached {
+			bridges = []apiv1.Bridge{{Name: nic.Bridge}}
+			if !nic.Filtered {
+				bridges[0].MAC = nic.Tap
+			}
 		}
 	})
 	return bridges, err
@@ -201,10 +209,13 @@ func (h *fakeHost) devices() devices {
 func (h *fakeHost) setUplink(u hostnet.Uplink) { h.site.do(func() { h.uplink = u }) }
 func (h *fakeHost) setSilent(silent bool)      { h.site.do(func() { h.deaf, h.mute = silent, silent }) }
 
-func (h *fakeHost) NICs(context.Context, string) (nics []hostnet.NIC, err error) {
+func (h *fakeHost) NICs(_ context.Context, guest string) (nics []hostnet.NIC, err error) {
 	h.site.do(func() {
 		if err = h.libvirtErr; err == nil {
-			nics = h.site.nics
+			for _, nic := range h.site.nics {
+				nic.Tap = guest
+				nics = append(nics, nic)
+			}
 		}
 	})
 	return nics, err

@@ -19,6 +19,7 @@ import (
 // A healthy network can still miss a guest's backup host, because a round of probes needs only one partner. A worker
 // therefore also sends echo requests to the backup hosts of its guests. A switch may filter those, so a missing reply
 // only leads to a broadcast, which the other host listens for. A problem is reported when two tests in a row find it.
+// Broadcasts may pass through a guest's tap and output buffer, so the guests take turns.
 
 const (
 	// pathInterval is the time between two tests.
@@ -28,7 +29,7 @@ const (
 	// pathTimeout bounds the wait for the other hosts' answers.
 	pathTimeout = 20 * time.Second
 
-	// anyHost names the path to all other hosts, which is tested while neither probes nor the guests' traffic pass.
+	// anyHost names the path to all other hosts, which is tested while nothing is known to pass in the network.
 	anyHost = ""
 )
 
@@ -36,7 +37,7 @@ const (
 type path struct {
 	address        apiv1.ProbeAddress
 	next           time.Time // no test is due before then
-	heard          bool      // the last broadcast has arrived; only for anyHost
+	heard          bool      // a broadcast has arrived, which ends the tests; only for anyHost
 	last, reported string    // the problem that the last test has found, and the one that two tests have
 }
 
@@ -90,15 +91,15 @@ func (w *worker) testPaths(ctx context.Context) {
 
 	state, next := w.State(), time.Now().Add(broadcastInterval)
 	nic, due := w.duePaths(state)
-	broadcast := sync.OnceValues(func() ([]apiv1.Bridge, error) { return w.broadcast(ctx, []hostnet.NIC{nic}) })
+	broadcast := sync.OnceValues(func() ([]apiv1.Bridge, error) { return w.broadcast(ctx, nic) })
 	tested := hosts.Ask(slices.Collect(maps.Keys(due)), func(host string) (path, error) {
 		p := due[host]
 		if host != anyHost && w.reaches(ctx, state.Nodes[host], &p.address) {
 			return path{address: p.address}, nil
 		}
-		p.next = next
 		bridges, err := broadcast()
-		if err == nil && len(bridges) > 0 { // There are none while the guest's QEMU exits.
+		if err == nil && len(bridges) > 0 { // Otherwise, the next guest tries.
+			p.next = next
 			err = w.askListeners(ctx, state, host, bridges, &p)
 		}
 		if err != nil {
@@ -121,7 +122,7 @@ func (w *worker) duePaths(state core.State) (hostnet.NIC, map[string]path) {
 
 	before, due := w.paths, map[string]path{}
 	w.paths = map[string]path{}
-	if w.users.nic.Bridge == "" || w.judge.cause != "" {
+	if len(w.users.nics) == 0 || w.judge.cause != "" {
 		return hostnet.NIC{}, nil
 	}
 	for _, host := range append([]string{anyHost}, w.users.backups...) {
@@ -130,11 +131,12 @@ func (w *worker) duePaths(state core.State) (hostnet.NIC, map[string]path) {
 		}
 		p, known := before[host]
 		w.paths[host] = p
-		if known && !time.Now().Before(p.next) {
+		if known && !p.heard && !time.Now().Before(p.next) {
 			due[host] = p
 		}
 	}
-	return w.users.nic, due
+	w.turn++
+	return w.users.nics[w.turn%len(w.users.nics)], due
 }
 
 // reaches reports whether a host answers an echo request. It asks for the host's address if the known one fails.
@@ -180,13 +182,14 @@ func (w *worker) askListeners(ctx context.Context, s core.State, host string, br
 		return err
 	}
 
-	answers := hosts.Ask(slices.DeleteFunc(s.Hosts(), func(name string) bool { return name == w.Node }), ask)
+	sent := bridges[0].MAC != ""
+	answers := hosts.Ask(slices.DeleteFunc(s.Hosts(), func(name string) bool { return name == w.Node || !sent }), ask)
 	listeners := slices.Collect(maps.Keys(answers))
 	p.heard = slices.ContainsFunc(listeners, func(name string) bool { return len(answers[name]) == 0 })
 	if p.heard || len(listeners) == 0 {
 		p.record("")
 	} else {
-		p.record(hostnet.Unheard(bridges, listeners))
+		p.record(hostnet.Unheard(bridges[0], listeners))
 	}
 	return nil
 }

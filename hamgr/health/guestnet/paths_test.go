@@ -35,7 +35,7 @@ func TestIdleRequestsDoNotGrowWithTheGuests(t *testing.T) {
 	}{
 		"a healthy network":      {func(*site) {}, shared, "0 0 0"},
 		"a split network":        {split, backupMissed, "6 6 6"},
-		"a filter for probes":    {func(s *site) { s.filtered = true }, shared, "146 8 2"},
+		"a filter for probes":    {func(s *site) { s.filtered = true }, shared, "146 2 2"},
 		"a filter, but a client": {func(s *site) { s.filtered, s.hosts[0].serving = true, true }, shared, "146 2 2"},
 		"a guest that is off":    {func(s *site) { s.g1.Phase = core.Off }, Findings{}, "0 0 0"},
 	} {
@@ -113,8 +113,38 @@ func TestNoOtherHostSharesTheNetwork(t *testing.T) {
 	})
 }
 
-func TestExitingGuestSendsNoBroadcast(t *testing.T) {
-	simulate(t, 4, func(s *site) { s.finds(time.Minute, shared) }, split, func(s *site) { s.nics[0].Tap = "gone" })
+func TestOneGuestsTapDoesNotDecide(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*site)
+		want    Findings
+	}{
+		"the only tap is detached": {func(s *site) { split(s); s.detached = "g1" }, shared},
+		"one tap is detached":      {func(s *site) { split(s); s.clones, s.detached = 2, "clone0" }, backupMissed},
+		"one guest is slow":        {func(s *site) { s.filtered, s.clones, s.held = true, 1, "clone0" }, shared},
+		"the guest is suspended":   {func(s *site) { s.filtered, s.g1.Suspended, s.held = true, true, "g1" }, Findings{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 4, func(s *site) {
+				time.Sleep(25 * time.Second)
+				for range 9 {
+					s.finds(pathInterval, c.want)
+				}
+			}, c.prepare)
+		})
+	}
+}
+
+func TestOnlyTheBackupHostIsAskedAboutASecondaryVLAN(t *testing.T) {
+	simulate(t, 4, func(s *site) {
+		time.Sleep(65 * time.Second)
+		s.do(func() { s.listens = 0 })
+		s.finds(broadcastInterval, Findings{})
+		s.do(func() {
+			if s.listens != 2 {
+				s.t.Errorf("got %d requests to listen, want one for each VLAN", s.listens)
+			}
+		})
+	}, func(s *site) { s.filtered, s.nics[0].Port.Trunk = true, "20,30" })
 }
 
 func TestFindingsOfSeveralNetworks(t *testing.T) {

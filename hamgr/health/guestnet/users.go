@@ -14,19 +14,21 @@ type users struct {
 	guests, replicas []string
 	macs             []net.HardwareAddr // of the guests' interfaces in this network
 	owners           []string           // the guest of each of macs
-	nic              hostnet.NIC        // of a running guest, from which broadcasts are sent; zero if there is none
+	nics             []hostnet.NIC      // from which broadcasts are sent; a filtered one only if there is no other
 	backups          []string           // the backup host of each running guest that has one, in no order
 }
 
 func (u users) none() bool { return len(u.guests)+len(u.replicas) == 0 }
 
-// addInterface notes a local guest's interface, if the guest is running. It prefers one that can send broadcasts.
+// addInterface notes a local guest's interface, if it is known and the guest runs. A suspended guest's output is held.
 func (u *users) addInterface(p core.Protection, nic hostnet.NIC) {
-	if !running(p) {
+	switch {
+	case !running(p) || p.Suspended || nic.Bridge == "":
 		return
-	}
-	if u.nic.Bridge == "" || u.nic.Filtered {
-		u.nic = nic
+	case len(u.nics) == 0 || u.nics[0].Filtered:
+		u.nics = []hostnet.NIC{nic}
+	case !nic.Filtered:
+		u.nics = append(u.nics, nic)
 	}
 	if p.Phase != core.Solo {
 		u.backups = append(u.backups, p.Backup)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -37,15 +38,29 @@ func TestUsersFollowAMoveWithoutLibvirt(t *testing.T) {
 	})
 }
 
-func TestBroadcastsUseARunningGuestWithoutAFilter(t *testing.T) {
+func TestBroadcastsUseRunningGuestsWithoutAFilter(t *testing.T) {
+	a, b, filtered := hostnet.NIC{Bridge: "a"}, hostnet.NIC{Bridge: "b"}, hostnet.NIC{Bridge: "c", Filtered: true}
 	var u users
-	for _, phase := range []core.Phase{core.Off, core.Syncing, core.Solo, core.Protected} {
+	for i, step := range []struct {
+		phase core.Phase
+		nic   hostnet.NIC
+		want  []hostnet.NIC
+	}{
+		{core.Off, a, nil},
+		{core.Syncing, filtered, []hostnet.NIC{filtered}},
+		{core.Protected, hostnet.NIC{}, []hostnet.NIC{filtered}}, // It has not been inspected yet.
+		{core.Solo, a, []hostnet.NIC{a}},
+		{core.Solo, filtered, []hostnet.NIC{a}},
+		{core.Protected, b, []hostnet.NIC{a, b}},
+	} {
 		var p core.Protection
-		p.Phase, p.Backup = phase, string(phase)
-		u.addInterface(p, hostnet.NIC{Bridge: string(phase), Filtered: phase == core.Syncing})
+		p.Phase, p.Backup = step.phase, string(step.phase)
+		if u.addInterface(p, step.nic); !slices.Equal(u.nics, step.want) {
+			t.Errorf("step %d: got %+v, want %+v", i, u.nics, step.want)
+		}
 	}
-	if got, want := fmt.Sprint(u.nic.Bridge, u.backups), "solo[syncing protected]"; got != want {
-		t.Errorf("got %s, want %s", got, want)
+	if got, want := fmt.Sprint(u.backups), "[syncing protected]"; got != want {
+		t.Errorf("got the backup hosts %s, want %s", got, want)
 	}
 }
 

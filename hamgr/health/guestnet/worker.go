@@ -40,6 +40,7 @@ type worker struct {
 	unconnected int                 // rounds since probes last passed, or since the link came back
 	successes   uint64              // rounds in which probes have passed
 	paths       map[string]path     // by host; only testPaths changes it
+	turn        int                 // counts the calls of testPaths, to choose one of users.nics
 
 	clients  clients              // nil without a link or without guests
 	watched  string               // the uplinks and addresses for which it was opened
@@ -57,7 +58,7 @@ type devices struct {
 	openWire     func(hostnet.Access) (wire, error)
 	watchClients func(uplinks string, macs []net.HardwareAddr) (clients, error)
 	overhears    func(uplinks string, vlan int, macs []string) bool
-	broadcast    func(context.Context, []hostnet.NIC) ([]apiv1.Bridge, error)
+	broadcast    func(context.Context, hostnet.NIC) ([]apiv1.Bridge, error)
 }
 
 func kernelDevices() devices {
