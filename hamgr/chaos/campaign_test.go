@@ -219,6 +219,23 @@ func TestOwnHostFirst(t *testing.T) {
 	}
 }
 
+func TestRestartModeHasNoStandbyToKill(t *testing.T) {
+	for mode, want := range map[core.Mode][]string{core.Buffer: {"h1", "h2"}, core.ModeRestart: {"h1"}} {
+		f := newFake()
+		f.status.Protections[0].Mode = mode
+		p, err := campaign(t, f).DryRun(t.Context())
+		var hosts []string
+		for _, s := range p.Steps {
+			if s.Fault == "qemu-killed" {
+				hosts = append(hosts, s.Host)
+			}
+		}
+		if err != nil || !slices.Equal(hosts, want) {
+			t.Errorf("%s mode: got qemu-killed on %v (%v), want it on %v", mode, hosts, err, want)
+		}
+	}
+}
+
 // TestRefusals checks which faults are refused, and which are still allowed.
 func TestRefusals(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -89,6 +89,8 @@ func (v view) refuse(s Step, o Options) *refusal {
 		return &refusal{Why: fmt.Sprintf("%s has no %s host", s.Guest, s.On)}
 	case s.fault.Guest && s.fault.Order == "" && guest.Function:
 		return &refusal{Why: s.Guest + " is not a virtual machine"}
+	case s.fault.NeedsStandby(s.On) && guest.Mode == core.ModeRestart:
+		return &refusal{Why: s.Guest + " is in restart mode, so its replica has no QEMU process"}
 	case h.Lacks[s.Fault] != "" && !s.byCommand(o):
 		return &refusal{Why: h.Lacks[s.Fault]}
 	}

@@ -33,6 +33,7 @@
 #   then   what the host does by itself after `do`: it `reboots`, or `is off` in the end, and
 #          is booted when `lasts` is over
 #   guest  it is done to one guest, not to all of the host
+#   standby  on a backup host it hits the standby QEMU, which a guest in restart mode does not have
 #   wish   the guest's user wants it: no answer is no outage meanwhile, and `undo` is done
 #          where the guest is by then, until it succeeds
 #   ends   what does not outlive it, of what is on that host: the running guest, the replica; or the guest's memory, if it boots again
@@ -326,6 +327,7 @@
   on: [primary, backup]
   limit: {primary: primary-fails, backup: backup-fails}
   guest: true
+  standby: true
   needs: [pkill]
   ends: [guest, replica]
   do: qemu pkill -KILL
@@ -361,6 +363,7 @@
   on: [backup]
   limit: {backup: backup-fails}
   guest: true
+  standby: true
   needs: [pkill]
   lasts: [10s, 12s]
   ends: [replica]
@@ -470,6 +473,7 @@
   hosts: [uml]
   on: [backup]
   limit: {primary: memory-short, backup: memory-short}
+  standby: true
   needs: [mount, fallocate]
   ends: [replica]
   do: |
@@ -483,6 +487,7 @@
   hosts: [stock, container]
   on: [backup]
   limit: {primary: memory-short, backup: memory-short}
+  standby: true
   needs: [ps]
   ends: [replica]
   do: kill -KILL $(oom_victim)

@@ -122,6 +122,7 @@ type Fault struct {
 	Management bool `yaml:"management"` // Port is on the management switch instead
 	Link       Link `yaml:"link"`       // for PortPoor
 	Symptom    bool `yaml:"symptom"`    // Part only appears to fail, and keeps working for the guests
+	Standby    bool `yaml:"standby"`    // on a backup host, it hits the standby QEMU
 
 	Limit map[Role]string `yaml:"limit"` // names the availability limit for a guest, by the host's role for it
 
@@ -134,6 +135,9 @@ func (f Fault) External() bool { return f.Power || f.Storage != "" || f.Switch |
 
 // DelaysStorage reports whether the fault makes a device wait, without errors or any loss of data.
 func (f Fault) DelaysStorage() bool { return f.Storage == StorageStall || f.Storage == StorageSlow }
+
+// NeedsStandby reports whether the fault has no target on a host in this role if the guest is in restart mode.
+func (f Fault) NeedsStandby(on Role) bool { return f.Standby && on == Backup }
 
 // SupportsHost reports whether the fault can be injected into the given kind of host.
 func (f Fault) SupportsHost(kind string) bool {

@@ -15,7 +15,17 @@ func (o *options) steps(n int) ([]step, error) {
 		files := strings.Split(o.schedule, ",")
 		return readSchedule(files[(n-1)%len(files)], o.use, o.guests())
 	}
-	return draw(o.use, o.guests(), o.seed, n), nil
+	steps := draw(o.use, o.guests(), o.seed, n)
+	for _, s := range steps {
+		if s.fault.NeedsStandby(s.On) && !o.hasStandby(s.Guest) {
+			for i := range steps { // A second fault may be meant for the same guest.
+				if steps[i].Guest == s.Guest {
+					steps[i].Guest = o.guests()[0]
+				}
+			}
+		}
+	}
+	return steps, nil
 }
 
 // noVerdicts is how many runs without a verdict a campaign continues after. Even one makes it fail in the end.

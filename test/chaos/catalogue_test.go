@@ -131,6 +131,30 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
+func TestDrawnFaultsHaveATarget(t *testing.T) {
+	for protect, lacksStandby := range map[string][]string{"": {"g3"}, "--mode=restart": {"g1", "g2", "g3"}} {
+		o := options{hosts: string(lab.Stock), nodes: 3, disks: true, protect: protect}
+		must(t, o.prepare())
+		for n := range 2000 {
+			steps, err := o.steps(n)
+			must(t, err)
+			for _, s := range steps {
+				needsStandby := slices.Contains([]string{"qemu-killed", "standby-stopped", "memory-short"}, s.Fault)
+				if needsStandby && s.On == backup && slices.Contains(lacksStandby, s.Guest) {
+					t.Fatalf("-protect %q: got %v, although that guest is in restart mode", protect, s)
+				}
+			}
+			if steps[0].Fault == "standby-stopped" && steps[1].Guest != steps[0].Guest {
+				t.Fatalf("got %v, want both faults on one guest", steps)
+			}
+		}
+	}
+	o := options{hosts: string(lab.Stock), nodes: 3, setup: setup{restart: true}, faults: "standby-stopped"}
+	if o.prepare() == nil {
+		t.Error("standby-stopped is accepted for guests in restart mode")
+	}
+}
+
 func TestSpread(t *testing.T) {
 	for on, want := range map[catalogue.Role]string{
 		catalogue.All: "1s h3, 0s h1, 0s h2", catalogue.InTurn: "1s h3, 10s h1, 10s h2",

@@ -134,6 +134,21 @@ func (o *options) guests() (names []string) {
 	return names
 }
 
+// protectFlags returns the flags of hamgr protect for a guest. By default, the third guest is in restart mode.
+func (o *options) protectFlags(guest string) string {
+	if o.disks && o.protect == "" && guest == "g3" {
+		return restartMode
+	}
+	return o.protect
+}
+
+const restartMode = "--mode restart"
+
+// hasStandby reports whether a guest has a QEMU process on its backup host.
+func (o *options) hasStandby(guest string) bool {
+	return !strings.Contains(strings.ReplaceAll(o.protectFlags(guest), "=", " "), restartMode)
+}
+
 // prepare completes the options.
 func (o *options) prepare() (err error) {
 	switch {
@@ -160,7 +175,7 @@ func (o *options) prepare() (err error) {
 	sharesKernel := o.hosts == string(lab.Stock) || o.hosts == string(lab.Container)
 	o.twins = o.twins && sharesKernel && o.large.MemoryMiB == 0 && !o.small
 	if o.setup.restart {
-		o.protect += " --mode restart"
+		o.protect += " " + restartMode
 	}
 	if o.setup != (setup{}) && o.schedule == "" {
 		o.faults = cmp.Or(o.faults, catalogue.Transient)
@@ -182,6 +197,12 @@ func (o *options) prepare() (err error) {
 	}
 	o.volumes = o.volumes && o.hosts == string(lab.Stock) && !o.small
 	o.pool = o.volumes && (o.pool || len(o.names) > 0 && slices.ContainsFunc(o.use, func(f catalogue.Fault) bool { return f.Pool }))
+	if !slices.ContainsFunc(o.guests(), o.hasStandby) {
+		o.use = withoutStandbys(o.use)
+		if err == nil && len(o.use) == 0 {
+			return fmt.Errorf("%s needs a guest that is not in restart mode", o.faults)
+		}
+	}
 	needsVolumes := func(f catalogue.Fault) bool { return f.Storage != "" && !o.volumes || f.Pool && !o.pool }
 	if i := slices.IndexFunc(o.use, needsVolumes); i >= 0 && len(o.names) > 0 {
 		return fmt.Errorf("the fault %s needs -volumes, and does not work with -small", o.use[i].Name)

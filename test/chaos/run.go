@@ -70,6 +70,9 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	if err := w.fillHosts(ctx); err != nil {
 		return v, err
 	}
+	if err := w.stillProtected(ctx); err != nil {
+		return v, err
+	}
 	stopSampling := slowguest.Watch(ctx, w.hosts(), w.guestNames(), w.PathOn)
 	defer stopSampling()
 	v.injected = time.Now()
@@ -115,6 +118,18 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		w.awaitRepair(ctx, &v)
 	}
 	return v, w.judge(&v, why, stopSampling())
+}
+
+// stillProtected waits for the replicas that the load of the preparations has cost. A fault would miss its target.
+func (w *world) stillProtected(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, w.bound)
+	defer cancel()
+	for _, g := range w.guests {
+		if err := protected(ctx, g.now, look); err != nil {
+			return fmt.Errorf("before the run: %s: %w", g.Name, err)
+		}
+	}
+	return nil
 }
 
 // again waits until all guests have recovered from the faults, and checks their writes.

@@ -25,6 +25,16 @@ func choose(all []catalogue.Fault, kind string, names []string) (out []catalogue
 	return out, nil
 }
 
+// withoutStandbys returns the faults without the roles in which they need a standby QEMU.
+func withoutStandbys(faults []catalogue.Fault) (out []catalogue.Fault) {
+	for _, f := range faults {
+		if f.On = slices.DeleteFunc(slices.Clone(f.On), f.NeedsStandby); len(f.On) > 0 {
+			out = append(out, f)
+		}
+	}
+	return out
+}
+
 func named(all []catalogue.Fault, name string) (catalogue.Fault, error) {
 	i := slices.IndexFunc(all, func(f catalogue.Fault) bool { return f.Name == name })
 	if i < 0 {

@@ -103,11 +103,7 @@ func newWorld(ctx context.Context, o options, progress io.Writer) (*world, error
 			return nil, err
 		}
 		w.paceDisks(ctx, g) // An overloaded guest may not get to this request once it is protected.
-		flags := strings.Fields(o.protect)
-		if o.disks && o.protect == "" && len(w.guests) == 3 {
-			flags = []string{"--mode", "restart"}
-		}
-		text, err := w.Bed.Protect(ctx, g.First, g.Name, flags...)
+		text, err := w.Bed.Protect(ctx, g.First, g.Name, strings.Fields(o.protectFlags(g.Name))...)
 		if err != nil {
 			w.Down()
 			return nil, fmt.Errorf("%s: %w", text, err)
