@@ -16,6 +16,7 @@
 #   needs  programs that must be there
 #   lasts  from and to; longer times are drawn as often as short ones. Without it the
 #          fault is over at once.
+#   takes  how long the commands of `do` and `undo` may wait together, in addition to the 20 s that any fault has
 #   power  the host loses its power after `do`, and gets it back before `undo`, which is
 #          repeated until it succeeds
 #   storage how the volumes with guests' disks or with hamgr's state fail: power-cut, eio, thin-full, stall or slow; or they die,
@@ -189,6 +190,7 @@
   limit: {primary: routine, backup: routine}
   guest: true
   lasts: [500ms, 3s]
+  takes: 1m
   with: [power-off, qemu-killed, hamgr-killed, guest-off-virsh-start]
   do: touch $dir/backed-up && hamgr backup $domain /var/tmp/backups/$domain --since last
   undo: hamgr backup $domain /var/tmp/backups/$domain --since last; rm -rf $dir/backed-up /var/tmp/backups/$domain
@@ -201,6 +203,7 @@
   limit: {primary: routine, backup: routine}
   guest: true
   lasts: [500ms, 3s]
+  takes: 1m
   with: [power-off, qemu-killed, hamgr-killed]
   do: touch $dir/rehearsed && hamgr rehearse $domain
   undo: rm $dir/rehearsed
@@ -213,6 +216,7 @@
   limit: {primary: planned-move, backup: planned-move, other: planned-move}
   guest: true
   lasts: [500ms, 3s]
+  takes: 80s
   ends: [replica]
   do: |
     touch $dir/balanced
@@ -227,6 +231,7 @@
   on: [primary, backup]
   limit: {primary: planned-move, backup: backup-fails}
   lasts: [500ms, 3s]
+  takes: 80s
   ends: [replica]
   do: touch $dir/drained && { hamgr drain --yes --timeout 12s || true; } # a slow drain is cancelled
   undo: hamgr undrain; rm $dir/drained
@@ -265,6 +270,7 @@
   on: [primary, backup, other]
   limit: {primary: process-fails, backup: backup-fails}
   lasts: [2s, 10s]
+  takes: 1m # The checks of one hamgr protect may take 15 s.
   ends: [guest, replica]
   do: |
     guests=$(answer virsh -q list --name) || return 1
@@ -451,6 +457,7 @@
   limit: {primary: bad-link, backup: bad-link}
   needs: [tc, ledgerclient]
   lasts: [12s, 16s]
+  takes: 16s
   do: |
     ask 'disk?writes_per_s=200' 5s && shape 4mbit || return 1
     ask 'dirty?pages_per_s=2048&mb=16' 1s || true # The response is likely to be held for longer.

@@ -116,6 +116,7 @@ type Fault struct {
 
 	Part  string        `yaml:"part"`  // the part that fails while the host keeps running
 	Leave time.Duration `yaml:"leave"` // how soon guests must have left that part; zero if they may stay
+	Takes time.Duration `yaml:"takes"` // how long the commands of Do and Undo may wait together
 	Alone bool          `yaml:"alone"` // a random schedule combines it with no other fault
 	Group string        `yaml:"group"` // a name that selects it together with similar faults
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hamgr/hamgr/internal/catalogue"
@@ -233,6 +234,42 @@ func TestInject(t *testing.T) {
 		if (err != nil) != c.stuck || out[0].Host != "h2" || !strings.Contains(out[0].Missed, c.missed) || (out[0].Missed == "") != (c.missed == "") {
 			t.Errorf("%+v: %+v, %v", c, out, err)
 		}
+	}
+}
+
+// slowHost is an executor on which a fault is undone at a given time.
+type slowHost struct {
+	fake
+	undone time.Time
+}
+
+func (h *slowHost) run(context.Context, string, string) (string, error) {
+	if time.Now().Before(h.undone) {
+		return "done\ng1 is syncing\n", nil
+	}
+	return "undone\n", nil
+}
+
+func TestSlowScripts(t *testing.T) {
+	for _, c := range []struct {
+		fault       string
+		takes       time.Duration
+		late, stuck bool
+	}{
+		{fault: "hamgr-stopped", takes: 19 * time.Second},
+		{fault: "hamgr-stopped", takes: 22 * time.Second, late: true},
+		{fault: "hamgr-stopped", takes: time.Hour, stuck: true},
+		{fault: "hamgr-removed", takes: time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, err := named(all(t), c.fault)
+			must(t, err)
+			in := injector{executor: &slowHost{undone: time.Now().Add(c.takes)}}
+			d := done{step: step{fault: f}}
+			if err := in.end(t.Context(), &d, "id"); (err != nil) != c.stuck || (d.Late != "") != c.late {
+				t.Errorf("%+v: got the error %v and the delay %q", c, err, d.Late)
+			}
+		})
 	}
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +15,8 @@ const (
 	downLimit = 2 * time.Minute
 	// bootLimit is how long a host may take until hamgr runs there again, with libvirt.
 	bootLimit = time.Minute
+	// lateLimit is how long a run waits for a fault's scripts after they are overdue.
+	lateLimit = 2 * time.Minute
 )
 
 // end waits until a fault is over, or ends it.
@@ -99,16 +100,11 @@ func (i *injector) grant(ctx context.Context, d *done, id string) {
 	})
 }
 
-// plannedWorkLimit is how long a drain or a balance may take: it makes its plan, and then waits for up to a minute.
-const plannedWorkLimit = extra + time.Minute
-
-// undoneThere waits for the shell that was left on the host.
+// undoneThere waits for the shell that was left on the host. That shell may still be injecting the fault. If it is merely
+// late, the run continues, so that its safety is checked.
 func (i *injector) undoneThere(ctx context.Context, d *done, id string) error {
-	limit := extra
-	if slices.Contains(plannedWork, d.Fault) {
-		limit += plannedWorkLimit
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	began, limit := time.Now(), extra+d.fault.Takes+i.allowance
+	ctx, cancel := context.WithTimeout(ctx, limit+lateLimit)
 	defer cancel()
 	said := ""
 	for {
@@ -120,6 +116,9 @@ func (i *injector) undoneThere(ctx context.Context, d *done, id string) error {
 		lines := strings.Split(strings.TrimSpace(says), "\n")
 		switch last := lines[len(lines)-1]; {
 		case err == nil && last == "undone":
+			if took := time.Since(began); took > limit {
+				d.Late = fmt.Sprintf("its scripts took %v, but the limit is %v", took.Round(time.Second), limit)
+			}
 			return nil
 		case err == nil && last == "failed":
 			d.Missed = strings.TrimSpace(says)
@@ -130,7 +129,7 @@ func (i *injector) undoneThere(ctx context.Context, d *done, id string) error {
 			return nil
 		}
 		if sleep(ctx, look) != nil {
-			return fmt.Errorf("not undone: %q was the last word, then %v", said, err)
+			return fmt.Errorf("not undone within %v; the scripts have printed %q", limit+lateLimit, said)
 		}
 	}
 }

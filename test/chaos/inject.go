@@ -40,6 +40,7 @@ type done struct {
 	Until  time.Time `json:"until"`
 	Missed string    `json:"missed,omitempty"` // why it could not be done
 	Stuck  string    `json:"stuck,omitempty"`  // why the host did not go down, or come back, as it does without hamgr
+	Late   string    `json:"late,omitempty"`   // by how much its scripts were too slow
 
 	heal func() error // ends a fault of the storage device or the switch
 }

@@ -32,6 +32,7 @@ func TestOnlyListedGapsPass(t *testing.T) {
 		"listed and other reason": {gaps: []string{ledgerWasReset, "the capture dropped frames"}},
 		"no fault injected":       {faults: []done{missed("qemu-killed", "this host has no pkill")}},
 		"one of two injected":     {faults: []done{{}, missed("qemu-killed", "no host is backup")}, passes: true},
+		"a fault ended late":      {faults: []done{{}, {Late: "its scripts took 1h"}}},
 		"no swap":                 {faults: []done{missed(swappedOut, "this host has no swap")}, passes: true},
 		"swapping failed":         {faults: []done{missed(swappedOut, "permission denied")}},
 	} {
