@@ -18,3 +18,10 @@ func TestParseDeviceFaults(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheBackupHostHasAStandby(t *testing.T) {
+	f := Fault{Standby: true}
+	if !f.NeedsStandby(Backup) || f.NeedsStandby(Primary) || (Fault{}).NeedsStandby(Backup) {
+		t.Error("want a standby to be needed only by a marked fault on the backup host")
+	}
+}

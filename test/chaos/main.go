@@ -15,7 +15,7 @@
 //	faults        schedule.go, inject.go, script.go, device.go, storage.go, port.go, ending.go
 //	safety        judge.go, history.go, durability.go, ioerrors.go, replica.go, readback.go, images.go
 //	availability  availability.go, silence.go, departure*.go, moves.go, twin.go
-//	results       verdict.go, unjudged.go, report.go
+//	results       verdict.go, unjudged.go, starvation.go, report.go
 package main
 
 import (
@@ -27,6 +27,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -49,6 +50,7 @@ type options struct {
 	schedule string
 	bound    time.Duration
 	failures int
+	repeats  int // of a run that was starved of CPU time
 	protect  string
 	config   string
 	disks    bool           // the guests have one each
@@ -82,7 +84,7 @@ func main() {
 	flag.IntVar(&o.count, "guests", 0, "guests of the lab, spread over its hosts; 3, on uml hosts 1")
 	flag.BoolVar(&o.disks, "disks", true, "guests of the lab have disks, which are checked after each run; not on uml hosts")
 	flag.IntVar(&o.writes, "writes", 0,
-		"random writes per second to each disk; the default of 200 overloads a guest with less than half a core")
+		"random writes per second to each disk; 200, or 20 if there are more guests and twins than cores")
 	flag.BoolVar(&o.small, "small", false, "hosts of the lab have the disks of replicas on a tmpfs, which can be full, and is lost with their power")
 	flag.BoolVar(&o.pool, "pool", false, "g1 has its disk in a storage pool, which the pool faults need; only with -volumes")
 	flag.BoolVar(&o.volumes, "volumes", true,
@@ -99,6 +101,7 @@ func main() {
 		"files with the steps of a run as a report lists them, separated by commas; the runs use them in turn")
 	flag.DurationVar(&o.bound, "bound", 0, "until when after the faults the guests must be well again; 3m, on uml hosts 4m")
 	flag.IntVar(&o.failures, "failures", 5, "failed runs after which to stop")
+	flag.IntVar(&o.repeats, "repeats", 2, "how often to repeat a run that other programs have starved of CPU time; 0 judges it like any other")
 	flag.BoolVar(&o.finish, "leaks", true, "check the daemons for leaks in the end, which takes up to 3 minutes")
 	flag.BoolVar(&o.list, "list", false, "show the catalogue, and stop")
 	flag.StringVar(&o.commit, "commit", "", "test the hamgr of this commit instead of the current source")
@@ -132,6 +135,14 @@ func (o *options) guests() (names []string) {
 		names = append(names, fmt.Sprint("g", i+1))
 	}
 	return names
+}
+
+// emulated returns the number of guests, including twins.
+func (o *options) emulated() int {
+	if o.twins {
+		return 2 * o.count
+	}
+	return o.count
 }
 
 // protectFlags returns the flags of hamgr protect for a guest. By default, the third guest is in restart mode.
@@ -174,6 +185,9 @@ func (o *options) prepare() (err error) {
 	o.bound, o.count = cmp.Or(o.bound, bound), cmp.Or(o.count, count)
 	sharesKernel := o.hosts == string(lab.Stock) || o.hosts == string(lab.Container)
 	o.twins = o.twins && sharesKernel && o.large.MemoryMiB == 0 && !o.small
+	if o.writes == 0 && o.large.MemoryMiB == 0 && o.emulated() > runtime.NumCPU() {
+		o.writes = twinWrites
+	}
 	if o.setup.restart {
 		o.protect += " " + restartMode
 	}

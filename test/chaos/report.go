@@ -37,6 +37,7 @@ type report struct {
 	RecoveryMS commit.Quantiles  `json:"recovery_ms"`
 	Failed     []verdict         `json:"failed"`  // each with its evidence
 	Notable    []verdict         `json:"notable"` // lost, or not wholly judged
+	Starved    []verdict         `json:"starved"` // attempts that do not count
 
 	Twins []twinReport `json:"twins,omitempty"` // for each run and guest
 
@@ -54,7 +55,7 @@ type tally struct {
 }
 
 func newReport(o options, kind string, nodes int) *report {
-	return &report{Seed: o.seed, Hosts: kind, Nodes: nodes, Guests: len(o.guests()), CPUs: runtime.NumCPU(), Faults: map[string]*tally{}, Failed: []verdict{}, Notable: []verdict{}}
+	return &report{Seed: o.seed, Hosts: kind, Nodes: nodes, Guests: len(o.guests()), CPUs: runtime.NumCPU(), Faults: map[string]*tally{}, Failed: []verdict{}, Notable: []verdict{}, Starved: []verdict{}}
 }
 
 func (r *report) add(v verdict) {
@@ -115,7 +116,8 @@ func (r *report) err() error {
 	case r.Violations > 0 || r.Unserved > 0:
 		return fmt.Errorf("%d violations, %d runs after which the guest was not served", r.Violations, r.Unserved)
 	case len(r.Failed)+r.NoVerdict > 0:
-		return fmt.Errorf("%d of %d runs could not be judged", len(r.Failed)+r.NoVerdict, r.Runs+r.NoVerdict)
+		return fmt.Errorf("%d of %d runs could not be judged; %d attempts were starved of CPU time",
+			len(r.Failed)+r.NoVerdict, r.Runs+r.NoVerdict, len(r.Starved))
 	case r.Runs == 0:
 		return errors.New("no run was judged")
 	}
@@ -147,4 +149,5 @@ func (r *report) table(w io.Writer) {
 	fmt.Fprintf(t, "no answer for %.0f ms in the median, %.0f ms p99; %d failovers, %d requests\n", r.OutageMS.P50, r.OutageMS.P99, r.Failovers, r.Requests)
 	fmt.Fprintf(t, "%d runs required a guest to leave a failed part\n", r.MustMove)
 	fmt.Fprintf(t, "%d comparisons with an unprotected twin\n", len(r.Twins))
+	fmt.Fprintf(t, "%d attempts were starved of CPU time, and do not count\n", len(r.Starved))
 }

@@ -76,7 +76,8 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 	stopSampling := slowguest.Watch(ctx, w.hosts(), w.guestNames(), w.PathOn)
 	defer stopSampling()
 	v.injected = time.Now()
-	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprintf("run%d", n), allowance: w.large.Allowance()}
+	w.runs++
+	in := injector{executor: w, site: w.site, now: w.now, id: fmt.Sprint("run", w.runs), allowance: w.large.Allowance()}
 	in.departures = v.Departures
 	endWatch := w.watchPlannedWork(ctx, steps)
 	v.Faults, err = in.inject(ctx, steps)

@@ -24,6 +24,9 @@ type verdict struct {
 
 	Departures []departure `json:"departures,omitempty"` // what the fault requires
 
+	Error    string  `json:"error,omitempty"` // why the run could not be completed
+	CPUTaken float64 `json:"cpu_taken"`       // the largest share of a busy machine that other programs have had
+
 	from     time.Time
 	injected time.Time // when the guests were ready for the first fault
 	deaf     bool      // frames were not recorded, so the next run's cannot be judged either
@@ -194,7 +197,7 @@ func (v *verdict) over() bool { return v.bad() || v.lost() }
 
 // needsNewLab reports whether the next run cannot use these guests. An outage that was merely too long does them no harm.
 func (v *verdict) needsNewLab() bool {
-	return v.deaf || v.any(func(f *fate) bool {
+	return v.deaf || v.Error != "" || v.any(func(f *fate) bool {
 		damaged := f.Count > f.harmless
 		return damaged || f.Lost || f.Unserved != "" || f.unexpectedGap() != ""
 	})
@@ -234,6 +237,9 @@ func (v *verdict) line() string {
 			ends = append(ends, end)
 		}
 	}
+	if v.Error != "" {
+		ends = append(ends, fmt.Sprintf("NO VERDICT on %v: %s", v.Steps, v.Error))
+	}
 	if ends == nil {
 		ends = []string{fmt.Sprintf("no answer for %.0f ms (%.0f ms count), %d failovers, well %.1f s after",
 			v.outage(), v.worst(func(f *fate) float64 { return f.SilenceMS }), moved, v.recovery()/1000)}
@@ -245,6 +251,9 @@ func (v *verdict) line() string {
 		for _, delay := range f.Delays {
 			ends = append(ends, f.Guest+" "+delay)
 		}
+	}
+	if v.starved() {
+		ends = append(ends, fmt.Sprintf("STARVED: other programs took up to %.0f%% of the CPU time", 100*v.CPUTaken))
 	}
 	for _, d := range v.Departures {
 		faults = append(faults, d.String())

@@ -34,6 +34,7 @@ type world struct {
 	large   large.Size    // see options
 	twins   bool          // see options
 	setup   setup
+	runs    int // so far, including repeated ones; names the directories of their faults
 
 	failedDisks []string // the hosts on which a storage fault may have damaged images
 
