@@ -45,6 +45,7 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		w.ask(g, seed+uint64(n))
 	}
 	v.from = time.Now()
+	defer w.judgePreparation(&v)
 	for i, g := range w.guests {
 		why := w.well(ctx, g)
 		if why != nil && g.rollsBack() { // A busy machine may have caused a move, which breaks its connections.
@@ -54,6 +55,9 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		}
 		if why == nil && w.isLarge(g) {
 			why = cmp.Or(w.loadLarge(ctx, g), w.well(ctx, g))
+		}
+		if errors.Is(why, errLost) || errors.Is(why, errOff) {
+			v.Guests[i].broken("before the run: %v", why)
 		}
 		if why != nil {
 			v.Guests[i].Unserved = "before the run: " + why.Error()
@@ -119,6 +123,33 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		w.awaitRepair(ctx, &v)
 	}
 	return v, w.judge(&v, why, stopSampling())
+}
+
+// judgePreparation checks the frames, responses and records of a run that has ended before its first fault. A busy
+// machine can cause failovers too.
+func (w *world) judgePreparation(v *verdict) {
+	if !v.injected.IsZero() {
+		return
+	}
+	events, err := w.Traces()
+	for i, g := range w.guests {
+		f := v.Guests[i]
+		if err != nil {
+			f.Unjudged = append(f.Unjudged, err.Error())
+		}
+		for _, x := range g.clients.Abort() {
+			if x.RolledBack && !g.rollsBack() {
+				f.broken("client %s: %s", x.Flow, x.Error)
+			}
+		}
+		if g.records != nil {
+			var missing time.Time
+			if f.Booted, missing = g.records.Since(); !missing.IsZero() && g.mode() != core.Checkpoint {
+				f.broken("its disks lack what it had called written at %s", missing.Format(time.StampMilli))
+			}
+		}
+		g.judge(f, v.from, events, nil, nil)
+	}
 }
 
 // stillProtected waits for the replicas that the load of the preparations has cost. A fault would miss its target.

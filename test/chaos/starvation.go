@@ -26,14 +26,16 @@ const (
 func (v *verdict) starved() bool { return v.CPUTaken >= starvedShare }
 
 // provedSafe reports whether discarding the run cannot hide a violation of safety. Every such check must have been made
-// and passed, unless the run ended before its first fault.
+// and passed. A run that ends before its first fault has only those of judgePreparation.
 func (v *verdict) provedSafe() bool {
 	omitsCheck := func(reason string) bool {
 		return !slices.Contains(acceptedGaps, reason) && !strings.HasPrefix(reason, faultGap)
 	}
-	return (v.Error == "" || v.injected.IsZero()) && !v.any(func(f *fate) bool {
-		return f.Count > f.harmless || f.Unserved != "" || slices.ContainsFunc(f.Unjudged, omitsCheck)
-	})
+	incomplete := v.Error != "" || v.any(func(f *fate) bool { return f.Unserved != "" })
+	if incomplete && !v.injected.IsZero() {
+		return false
+	}
+	return !v.any(func(f *fate) bool { return f.Count > f.harmless || slices.ContainsFunc(f.Unjudged, omitsCheck) })
 }
 
 // cpuTimes are the machine's totals since its boot, in seconds.

@@ -23,6 +23,8 @@ func TestStarvedRunsAreRepeatedUnlessUnsafe(t *testing.T) {
 	interrupted, unprepared, damaged := run(starved, fate{}), run(starved, fate{}), run(starved, lostWrites)
 	interrupted.Error, damaged.Error = "not undone", "not undone"
 	unprepared.Error, unprepared.injected = "start the twin", time.Time{}
+	unready := verdict{CPUTaken: starved, Guests: []*fate{{Unserved: "before the run"}}}
+	unreadyAndDamaged := verdict{CPUTaken: starved, Guests: []*fate{{Unserved: "before the run"}, &lostWrites}}
 
 	for name, c := range map[string]struct {
 		first             verdict // Later attempts pass.
@@ -36,6 +38,8 @@ func TestStarvedRunsAreRepeatedUnlessUnsafe(t *testing.T) {
 		"no repeats":                 {run(starved, slow), 0, 1, false},
 		"a missed fault":             {run(starved, fate{Unjudged: []string{faultGap + "missed", ledgerWasReset}}), 2, 2, true},
 		"a failed preparation":       {unprepared, 2, 2, true},
+		"a guest is not ready":       {unready, 2, 2, true},
+		"lost writes before a fault": {unreadyAndDamaged, 2, 1, false},
 		"lost writes":                {run(starved, lostWrites), 2, 1, false},
 		"lost writes, then an error": {damaged, 2, 1, false},
 		"unchecked frames":           {run(starved, fate{Unjudged: []string{"frames: none were recorded"}}), 2, 1, false},
