@@ -50,7 +50,7 @@ func (t cpuTimes) takenSince(before cpuTimes) float64 {
 	if total <= 0 || t.idle-before.idle > (1-busyShare)*total {
 		return 0
 	}
-	return (t.others - before.others) / total
+	return min((t.others-before.others)/total, 1) // A process that exits during a sample can be counted late.
 }
 
 // readCPU reads the totals from a proc file system. The test consists of the process self and its descendants. Kernel
