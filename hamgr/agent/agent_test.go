@@ -20,6 +20,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -53,9 +54,7 @@ type bench struct {
 
 func newBench(t *testing.T) *bench {
 	h, err := virt.Open(t.Context(), "test:///default")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check.Must(t, err)
 	t.Cleanup(func() { h.Close() })
 	h.Images.Own = t.TempDir()
 	b := &bench{T: t}
@@ -242,7 +241,7 @@ func TestRunLooksAfterPoolsAndAbandonedMoves(t *testing.T) {
 		ReportProblem: func(subject, problem string) {
 			hookReported.CompareAndSwap(false, subject == "hooks" && problem != "")
 		},
-	}, &fixedCluster{state: core.State{Index: 1, Protections: map[string]core.Protection{"web1": elsewhere}}}))
+	}, &clustertest.Stub{Current: core.State{Index: 1, Protections: map[string]core.Protection{"web1": elsewhere}}}))
 
 	h := newBench(t).a.node.Libvirt
 	check.Must(t, os.WriteFile(filepath.Join(h.Images.Own, "moves"), nil, 0o600)) // It should be a directory.

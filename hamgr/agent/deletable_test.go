@@ -56,7 +56,7 @@ func TestWhyASetAsideImageCanBeDeletedOrNot(t *testing.T) {
 		}, "no: a guest uses it"},
 		"its old name, and the guest is forgotten": {func(l *leftImage) {
 			keepName(l)
-			l.cluster.state.Protections = nil
+			l.cluster.Current.Protections = nil
 		}, "maybe: it may have writes"},
 		"replaced": {
 			protection(func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": {Path: "/new"}} }),
@@ -77,7 +77,7 @@ func TestWhyASetAsideImageCanBeDeletedOrNot(t *testing.T) {
 			l := newLeftImage(t)
 			l.wantAside(true)
 			c.prepare(l)
-			answer, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.record().Images[0], l.cluster.state)
+			answer, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.record().Images[0], l.cluster.Current)
 			if got := fmt.Sprint(answer, ": ", why); !strings.Contains(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
 			}
@@ -236,14 +236,14 @@ func TestLastImageOfAStoppedGuestIsNotDeletable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := newLeftImage(t)
 			l.wantAside(true)
-			l.cluster.state.Nodes["h3"] = core.Node{Name: "h3"}
+			l.cluster.Current.Nodes["h3"] = core.Node{Name: "h3"}
 			l.protect(func(p *core.Protection) {
 				p.Phase, p.Disks, p.Spare = core.Off, true, core.Spare{Node: "h3", Complete: true}
 				if failed { // It has moved from h1 while it was off, and has no other copy yet.
 					p.Spare = core.Spare{Node: "h1", Ran: true}
 				}
 			})
-			s := l.cluster.state
+			s := l.cluster.Current
 			if failed {
 				part := core.Part{
 					Kind: core.StoragePart, Name: "sda", Pools: []string{""}, Guests: []string{"web1"}, Health: core.HealthFailed,

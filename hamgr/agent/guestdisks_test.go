@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -45,7 +46,7 @@ func TestDefinitionIsCorrectedOnlyIfTheNewestDiskIsReachable(t *testing.T) {
 			b := newBench(t)
 			close(b.a.ready)
 			h := b.a.node.Libvirt
-			b.a.node.Cluster = &fixedCluster{state: core.State{
+			b.a.node.Cluster = &clustertest.Stub{Current: core.State{
 				Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: "h1", Generation: 3}},
 			}}
 			older, newest := filepath.Join(t.TempDir(), "web1.raw"), filepath.Join(h.Images.Own, "web1."+oldUUID, "3", "vda.raw")
@@ -83,7 +84,7 @@ func TestUseNewestConfirmsAnUnrecognizedImage(t *testing.T) {
 			check.NeedRoot(t)
 			b := newBench(t)
 			close(b.a.ready)
-			b.a.node.Cluster = &fixedCluster{state: core.State{
+			b.a.node.Cluster = &clustertest.Stub{Current: core.State{
 				Ended: map[string]core.Ended{"web1": {UUID: oldUUID, Primary: "h1", Generation: 3}},
 			}}
 			pool := t.TempDir()

@@ -540,7 +540,7 @@ func TestInterruptedDeletionIsLookedForWhereItPreventsAReplica(t *testing.T) {
 		p.Primary, p.Backup, p.Phase = c.primary, "h1", c.phase
 		a := readyAgent(t, failingLibvirt(t))
 		a.node.Libvirt.Images.Own = t.TempDir()
-		a.node.Cluster = &fixedCluster{state: core.State{Protections: map[string]core.Protection{"web1": p}}}
+		a.node.Cluster = &clustertest.Stub{Current: core.State{Protections: map[string]core.Protection{"web1": p}}}
 		if err := a.settleSnapshotsOnce(t.Context()); errors.Is(err, virt.ErrClosed) != c.want {
 			t.Errorf("%+v: got %v", c, err)
 		}

@@ -60,7 +60,7 @@ func TestOnlyANewProtectionExaminesTheStorage(t *testing.T) {
 	if got := b.risksWith(inMissingPool).Findings.Risks.String(); !strings.Contains(got, "cannot examine its disks") {
 		t.Errorf("got the risks %q, want unknown storage", got)
 	}
-	b.a.node.Cluster = backupOfWeb1{}
+	b.a.node.Cluster = backupOfWeb1()
 	if got := b.risksWith(inMissingPool).Findings.Risks; hasFindingCode(got, core.RiskBlockDevice) {
 		t.Errorf("got the risks %q for a protected guest, want none of its storage", got)
 	}

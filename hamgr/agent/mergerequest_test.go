@@ -20,6 +20,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -239,7 +240,7 @@ func TestWhichOverlaysAreReported(t *testing.T) {
 			var got []string
 			l.a.node.ReportProblem = func(_, problem string) { got = append(got, problem) }
 			c.first(l)
-			l.a.told = l.cluster.state
+			l.a.told = l.cluster.Current
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), overlayWatchInterval*5/2)
 				defer cancel()
@@ -276,7 +277,7 @@ func TestRunResumesGuestsAndWatchesTheirImages(t *testing.T) {
 	a := New(node.New(node.Config{
 		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 		Endpoint: &transport.Endpoint{Addr: "127.0.0.1", Identity: id}, ReportProblem: func(string, string) {},
-	}, &fixedCluster{state: core.State{Index: 1}}))
+	}, &clustertest.Stub{Current: core.State{Index: 1}}))
 
 	b := newBench(t)
 	h := b.a.node.Libvirt

@@ -207,7 +207,7 @@ func TestOnlyAShortageOfSpaceHastensALateMerge(t *testing.T) {
 			l := returnedGuest(t)
 			l.protect(func(p *core.Protection) { p.Primary, p.Backup, p.Phase = "h1", "h2", core.Protected })
 			a, log := l.a, captureLog(l.a)
-			a.told = l.cluster.state
+			a.told = l.cluster.Current
 			a.guests["web1"] = primary.New(a.node, a.told, a.told.Protections["web1"], false)
 			l.editImage(func(o *image.Own) { o.Unfit = "it is thin" }) // Each attempt is then logged.
 			a.overlaySpace.Store(&overlayAccounts{1: {guests: []string{guest}, growth: 1}})

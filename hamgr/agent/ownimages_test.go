@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -23,7 +24,7 @@ import (
 // leftImage is the host h1 with the image of web1, which has moved to h2.
 type leftImage struct {
 	*bench
-	cluster       *fixedCluster
+	cluster       *clustertest.Stub
 	path, problem string
 }
 
@@ -38,7 +39,7 @@ func (l *leftImage) Definition(context.Context, string) (string, error) {
 
 func newLeftImage(t *testing.T) *leftImage {
 	l := &leftImage{bench: newBench(t), path: filepath.Join(t.TempDir(), "web1.raw")}
-	l.cluster = &fixedCluster{state: core.State{Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}}}}
+	l.cluster = &clustertest.Stub{Current: core.State{Nodes: map[string]core.Node{"h1": {Name: "h1"}, "h2": {Name: "h2"}}}}
 	n := l.a.node
 	n.Cluster, n.DiskDir, n.Libvirt.Log = l.cluster, n.Libvirt.Images.Own, n.Log
 	n.Host = func(core.Node) hosts.Host { return hoststest.Local(l) }
@@ -59,13 +60,13 @@ func (l *leftImage) protect(change func(*core.Protection)) {
 		Owner: core.Owner{Primary: "h2", Phase: core.Solo, Generation: 5, DisksSince: 1},
 	}
 	change(&p)
-	l.cluster.state.Protections = map[string]core.Protection{"web1": p}
+	l.cluster.Current.Protections = map[string]core.Protection{"web1": p}
 }
 
 func (l *leftImage) unprotect(change func(*core.Ended)) {
 	e := core.Ended{UUID: oldUUID, Primary: "h2", Generation: 5, DisksSince: 1}
 	change(&e)
-	l.cluster.state.Protections, l.cluster.state.Ended = nil, map[string]core.Ended{"web1": e}
+	l.cluster.Current.Protections, l.cluster.Current.Ended = nil, map[string]core.Ended{"web1": e}
 }
 
 func (l *leftImage) wantAside(want bool) {
@@ -81,7 +82,7 @@ func (l *leftImage) wantDeletable(want apiv1.Deletable) {
 	l.Helper()
 	record, err := image.LoadOwn(l.a.node.Libvirt, oldUUID)
 	l.must(err)
-	got := l.a.setAsideImages(l.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, record, l.cluster.state)
+	got := l.a.setAsideImages(l.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, record, l.cluster.Current)
 	if len(got) != 1 || got[0].Deletable != want || got[0].Bytes == 0 || got[0].Original != l.path {
 		l.Errorf("got %+v, want one image with its size and the answer %s", got, want)
 	}
@@ -197,7 +198,7 @@ func TestCopyOfAnUndefinedGuestIsListed(t *testing.T) {
 	l.must(errors.Join(storage.Record(filepath.Dir(file), "vda.raw"), os.WriteFile(file, []byte("data"), 0o600)))
 	want := func(answers ...apiv1.Deletable) {
 		t.Helper()
-		got, err := l.a.unusedCopies(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.cluster.state)
+		got, err := l.a.unusedCopies(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.cluster.Current)
 		l.must(err)
 		if len(got) != len(answers) || len(got) > 0 && (got[0].Deletable != answers[0] || got[0].Bytes == 0) {
 			t.Errorf("got %+v, want the answers %v", got, answers)

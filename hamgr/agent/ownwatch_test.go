@@ -241,12 +241,12 @@ func TestWhenAHostAsksWhetherItsGuestHasLeft(t *testing.T) {
 		"it is set aside":       {prepare: func(l *leftImage) { l.wantAside(true) }},
 		"a merge has not ended": {prepare: func(l *leftImage) { l.wantAside(true); l.editImage(func(o *image.Own) { o.Merging = true }) }, asks: true},
 		"it is lost": {prepare: func(l *leftImage) {
-			l.cluster.state.Nodes[""] = core.Node{}
+			l.cluster.Current.Nodes[""] = core.Node{}
 			l.protect(func(p *core.Protection) { p.Phase = core.Lost })
 		}},
 		"it is here":           {prepare: here},
 		"it is here on a copy": {prepare: func(l *leftImage) { here(l); l.addCopy("vda.raw", nil) }, asks: true},
-		"its host was removed": {prepare: func(l *leftImage) { delete(l.cluster.state.Nodes, "h2") }},
+		"its host was removed": {prepare: func(l *leftImage) { delete(l.cluster.Current.Nodes, "h2") }},
 		"an unreadable record": {prepare: func(l *leftImage) { l.breakPath(l.recordFile()) }, fails: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -303,7 +303,7 @@ func TestMovedDiskReplacesItsImageOnlyIfThatLosesNothing(t *testing.T) {
 		"it is unprotected":    {prepare: func(l *leftImage) { l.unprotect(func(*core.Ended) {}) }, deleted: true},
 		"it has diverged":      {prepare: func(l *leftImage) { l.protect(func(p *core.Protection) { p.DisksSince = 4 }) }},
 		"it has an overlay":    {prepare: func(l *leftImage) { l.addOverlay() }},
-		"it was not protected": {prepare: func(l *leftImage) { l.cluster.state.Protections = nil }},
+		"it was not protected": {prepare: func(l *leftImage) { l.cluster.Current.Protections = nil }},
 		"an unreadable record": {prepare: func(l *leftImage) { l.breakPath(l.recordFile()) }, warned: true},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -11,21 +11,21 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// backupOfWeb1 is a cluster in which h1 has the replica of web1.
-type backupOfWeb1 struct{ noCluster }
-
-func (backupOfWeb1) State() core.State {
-	return core.State{Protections: map[string]core.Protection{"web1": {Owner: core.Owner{Backup: "h1", Generation: 1}}}}
+// backupOfWeb1 returns a cluster in which h1 has the replica of web1.
+func backupOfWeb1() *clustertest.Stub {
+	p := core.Protection{Owner: core.Owner{Backup: "h1", Generation: 1}}
+	return &clustertest.Stub{Current: core.State{Protections: map[string]core.Protection{"web1": p}}}
 }
 
 func TestOnlyAReplicaInItsPoolUsesThePageCache(t *testing.T) {
 	check.NeedRoot(t)
 	a, pool := newBench(t).a, t.TempDir()
-	a.node.Cluster, a.node.DiskDir = backupOfWeb1{}, a.node.Libvirt.Images.Own
+	a.node.Cluster, a.node.DiskDir = backupOfWeb1(), a.node.Libvirt.Images.Own
 	close(a.ready)
 	check.Must(t, errors.Join(os.Chmod(filepath.Dir(pool), 0o711), unix.Mount("none", pool, "ramfs", 0, "mode=755")))
 	t.Cleanup(func() { check.Must(t, unix.Unmount(pool, unix.MNT_DETACH)) })

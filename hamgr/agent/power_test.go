@@ -1,35 +1,15 @@
 package agent
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 )
-
-// recordingCluster has a fixed state, and accepts every command.
-type recordingCluster struct {
-	noCluster
-	state    core.State
-	proposed []core.Command
-}
-
-func (c *recordingCluster) State() core.State { return c.state }
-
-func (c *recordingCluster) Propose(_ context.Context, cmd core.Command) error {
-	c.proposed = append(c.proposed, cmd)
-	if cmd.Power != nil { // The guest's job carries out the request at once.
-		p := c.state.Protections[cmd.Domain]
-		p.Power = *cmd.Power
-		p.Power.Done = true
-		c.state.Protections[cmd.Domain] = p
-	}
-	return nil
-}
 
 func TestPowerChecksFirst(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -45,9 +25,15 @@ func TestPowerChecksFirst(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			h, ctx := b.a.node.Libvirt, t.Context()
-			cluster := &recordingCluster{state: core.State{
+			cluster := &clustertest.Stub{Current: core.State{
 				Protections: map[string]core.Protection{"g1": {Owner: core.Owner{Primary: c.primary}}},
 			}}
+			cluster.OnPropose = func(cmd core.Command) { // The guest's job carries out the request at once.
+				p := cluster.Current.Protections["g1"]
+				p.Power = *cmd.Power
+				p.Power.Done = true
+				cluster.Current.Protections["g1"] = p
+			}
 			b.a.node.Cluster = cluster
 			close(b.a.ready)
 			b.must(h.Define(ctx, `<domain type="test"><name>g1</name><memory>65536</memory>
@@ -59,8 +45,8 @@ func TestPowerChecksFirst(t *testing.T) {
 			if (err != nil) != refused || !strings.Contains(fmt.Sprint(err), c.refusal) {
 				t.Errorf("got %v, want %q", err, c.refusal)
 			}
-			if requested := len(cluster.proposed) == 1 && cluster.proposed[0].Power.Force; requested == refused {
-				t.Errorf("got the commands %+v, want a request: %t", cluster.proposed, !refused)
+			if requested := len(cluster.Proposed()) == 1 && cluster.Proposed()[0].Power.Force; requested == refused {
+				t.Errorf("got the commands %+v, want a request: %t", cluster.Proposed(), !refused)
 			}
 		})
 	}

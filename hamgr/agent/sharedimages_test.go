@@ -336,7 +336,7 @@ func TestSharedImagesAreCheckedRegularly(t *testing.T) {
 		a, rounds := newAgent(t), 0
 		p := core.Protection{Order: core.Order{Domain: "web1"}, Owner: core.Owner{Primary: "h1", Phase: core.Solo}}
 		p.ImageHosts = []core.ImageHost{{Name: "h2", Shared: make([]core.SharedImage, 1)}}
-		a.node.Cluster = &fixedCluster{state: core.State{Protections: map[string]core.Protection{"web1": p}}}
+		a.node.Cluster = &clustertest.Stub{Current: core.State{Protections: map[string]core.Protection{"web1": p}}}
 		a.node.Lease = func(core.State) time.Time { rounds++; return time.Time{} }
 		log := captureLog(a)
 		ctx, cancel := context.WithTimeout(t.Context(), sharedInterval*5/2)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -31,15 +32,8 @@ func TestDivergedDefinitionOutlivesProtection(t *testing.T) {
 	}
 }
 
-type fixedCluster struct {
-	noCluster
-	state core.State
-}
-
-func (c *fixedCluster) State() core.State { return c.state }
-
 // releasedHost returns h1, which has recorded the release of a guest.
-func releasedHost(t *testing.T, c *fixedCluster, uuid string) *node.Node {
+func releasedHost(t *testing.T, c *clustertest.Stub, uuid string) *node.Node {
 	releases := node.NewReleases(t.TempDir())
 	releases.MarkComplete()
 	check.Must(t, releases.Add(uuid))
@@ -70,7 +64,7 @@ func TestDefinitionOfAReleasedGuestStays(t *testing.T) {
 	check.Must(t, os.WriteFile(path, bytes.Replace(note, []byte("false"), []byte("true"), 1), 0o600)) // made by hamgr
 
 	unaware := protectedOn("h2", uuid)
-	cluster := &fixedCluster{state: unaware}
+	cluster := &clustertest.Stub{Current: unaware}
 	a := New(releasedHost(t, cluster, uuid))
 	a.node.Libvirt = host
 	tidy := func(when string, want bool) {
@@ -80,10 +74,10 @@ func TestDefinitionOfAReleasedGuestStays(t *testing.T) {
 		}
 	}
 	tidy("before the report", false)
-	cluster.state = protectedOn("h2", uuid, "h1")
+	cluster.Current = protectedOn("h2", uuid, "h1")
 	check.Must(t, a.node.Releases.Remove(uuid))
 	tidy("right after the report", false)
-	cluster.state = unaware
+	cluster.Current = unaware
 	tidy("without a release", true)
 }
 
@@ -91,7 +85,7 @@ func TestDefinitionOfAReleasedGuestStays(t *testing.T) {
 func TestIsolatedHostRemembersARelease(t *testing.T) {
 	var s core.State
 	for _, leased := range []bool{false, true} {
-		n := releasedHost(t, &fixedCluster{state: s}, "u")
+		n := releasedHost(t, &clustertest.Stub{Current: s}, "u")
 		if leased {
 			n.Lease = func(core.State) time.Time { return time.Now().Add(time.Hour) }
 		}

@@ -4,14 +4,15 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/test/check"
 )
 
 // runsOpen starts the guest of a state on a host without a lease. Its device has no buffer.
-func runsOpen(t *testing.T, s core.State, device string) (*timelines, *fixedCluster) {
-	b, cluster := newBench(t), &fixedCluster{state: s}
+func runsOpen(t *testing.T, s core.State, device string) (*timelines, *clustertest.Stub) {
+	b, cluster := newBench(t), &clustertest.Stub{Current: s}
 	n, p := b.a.node, s.Protections["released"]
 	n.Cluster, n.Releases = cluster, node.NewReleases(n.DataDir)
 	b.must(n.Changes.Copied(p))
@@ -50,7 +51,7 @@ func TestOnlyAnOutsidersWorkCountsAsARelease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			lines, cluster := runsOpen(t, before, c.device)
-			cluster.state = c.now
+			cluster.Current = c.now
 			check.Must(t, lines.detect(t.Context(), before))
 			if got := lines.node.Releases.Pending(oldUUID); got != c.released {
 				t.Errorf("got a release: %t, want %t", got, c.released)
@@ -63,10 +64,10 @@ func TestCopyIsStoppedOnlyWhileItIsRejected(t *testing.T) {
 	for name, rejected := range map[string]bool{"still rejected": true, "it has returned meanwhile": false} {
 		t.Run(name, func(t *testing.T) {
 			lines, cluster := runsOpen(t, protectedOn("h1", oldUUID), "lo")
-			p := cluster.state.Protections["released"]
+			p := cluster.Current.Protections["released"]
 			p.Chosen = "h2"
 			if rejected {
-				cluster.state.Protections[p.Domain] = p
+				cluster.Current.Protections[p.Domain] = p
 			}
 			check.Must(t, lines.stop(t.Context(), p.Domain, p))
 			if _, runs, err := lines.libvirt.Stray(t.Context(), p.Domain); err != nil || runs == rejected {

@@ -8,20 +8,16 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 )
 
-type hostAndWitness struct{ noCluster }
-
-func (hostAndWitness) State() core.State {
-	return core.State{Nodes: map[string]core.Node{"h2": {Name: "h2"}, "w": {Name: "w", Witness: true}}}
-}
-
 func TestEveryHostIsAskedForItsTSC(t *testing.T) {
 	a := newAgent(t)
-	a.node.Cluster = hostAndWitness{}
+	hostAndWitness := map[string]core.Node{"h2": {Name: "h2"}, "w": {Name: "w", Witness: true}}
+	a.node.Cluster = &clustertest.Stub{Current: core.State{Nodes: hostAndWitness}}
 	for want, err := range map[string]error{
 		"map[h2:an invariant TSC of 2000.000 MHz]": nil,
 		"h2 is unknown: no route":                  errors.New("no route"),
@@ -57,7 +53,7 @@ func TestRestartModeIsOfferedNoTSC(t *testing.T) {
 	close(b.a.ready)
 	inMode := func(mode core.Mode) {
 		p := core.Protection{Order: core.Order{Domain: "web1", Mode: mode}}
-		b.a.node.Cluster = &fixedCluster{state: core.State{Protections: map[string]core.Protection{"web1": p}}}
+		b.a.node.Cluster = &clustertest.Stub{Current: core.State{Protections: map[string]core.Protection{"web1": p}}}
 	}
 	b.define("")
 	for mode, want := range map[core.Mode]bool{"": true, core.Buffer: true, core.ModeRestart: false} {

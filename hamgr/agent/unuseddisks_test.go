@@ -47,7 +47,7 @@ func TestNetworkImageThatTheGuestUsesAgainIsNotDeletable(t *testing.T) {
 				}}
 			}
 			o := image.Own{Target: "vda", Path: rbd, Aside: rbd, IsAside: true, Shared: true, Timeline: 1}
-			got, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, o, l.cluster.state)
+			got, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, o, l.cluster.Current)
 			if got != c.want {
 				t.Errorf("got %s (%s), want %s", got, why, c.want)
 			}
@@ -63,7 +63,7 @@ func TestOnlyTheFilesOfACopyAreOffered(t *testing.T) {
 	l.must(errors.Join(storage.Record(dir, "vda.raw"),
 		os.WriteFile(dir+"/vda.raw", []byte("data"), 0o600), os.WriteFile(dir+"/vda-clone.raw", nil, 0o600)))
 
-	got, err := l.a.unusedCopies(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.cluster.state)
+	got, err := l.a.unusedCopies(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.cluster.Current)
 	if err != nil || len(got) != 1 || !slices.Equal(got[0].Paths, []string{dir + "/vda.raw"}) {
 		t.Errorf("got %+v and %v, want only hamgr's file", got, err)
 	}
@@ -127,7 +127,7 @@ func TestImageIsRetiredByAMoveOnAnotherHost(t *testing.T) {
 		{Path: "/new", Host: "h2"}:                    "maybe: disk vda has had another image",
 	} {
 		l.setOrigins("h2", map[string]core.Origin{"vda": origin})
-		answer, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, own["vda"], l.cluster.state)
+		answer, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, own["vda"], l.cluster.Current)
 		if got := string(answer) + ": " + why; !strings.HasPrefix(got, want) {
 			t.Errorf("%+v: got %q, want %q", origin, got, want)
 		}
@@ -141,7 +141,7 @@ func TestImageIsRetiredByAMoveOnAnotherHost(t *testing.T) {
 		l.setOrigins("h2", nil)
 		o := own["vda"]
 		change(&o)
-		_, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, o, l.cluster.state)
+		_, why := l.a.judgeSetAside(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, o, l.cluster.Current)
 		if !strings.HasPrefix(why, "it is outdated; ") {
 			t.Errorf("%s: got %q, want no promise of a return", name, why)
 		}
@@ -197,7 +197,7 @@ func TestHostListsWhatStaysBehind(t *testing.T) {
 	if got, err := l.a.LeftBehind(t.Context(), ""); err == nil {
 		t.Errorf("got %+v without the record, want an error", got)
 	}
-	l.cluster.state.Protections = nil
+	l.cluster.Current.Protections = nil
 	l.a.node.Libvirt.Close()
 	if got, err := l.a.LeftBehind(t.Context(), ""); err == nil {
 		t.Errorf("got %+v without libvirt, want an error", got)
@@ -266,37 +266,26 @@ func TestCopyIsNoProblemBesideAFormerImage(t *testing.T) {
 	want(fileDisk(l.path)+vdb.Replace(fileDisk("/new.raw")), map[string]core.Origin{"vda": {Path: l.path, Host: "h1"}, "vdb": elsewhere}, "")
 }
 
-// reportedCluster keeps the last proposal, and answers it with err.
-type reportedCluster struct {
-	*fixedCluster
-	last core.Command
-	err  error
-}
-
-func (c *reportedCluster) Propose(_ context.Context, command core.Command) error {
-	c.last = command
-	return c.err
-}
-
 func TestMovedDiskVouchesOnlyForItsOwnFormerImage(t *testing.T) {
 	l := newLeftImage(t)
-	cluster, log := &reportedCluster{fixedCluster: l.cluster}, &strings.Builder{}
-	l.a.node.Cluster, l.a.node.Log = cluster, slog.New(slog.NewTextHandler(log, nil))
-	for name := range l.cluster.state.Nodes {
-		l.cluster.state.Nodes[name] = core.Node{Name: name, RunID: core.NewRunID("r")}
+	log := &strings.Builder{}
+	l.a.node.Log = slog.New(slog.NewTextHandler(log, nil))
+	for name := range l.cluster.Current.Nodes {
+		l.cluster.Current.Nodes[name] = core.Node{Name: name, RunID: core.NewRunID("r")}
 	}
 	l.setOrigins("h1", map[string]core.Origin{"vda": {Path: "/former", Host: "h2"}})
 	for want, d := range map[string]apiv1.MovedDisk{
 		"/former":   {Target: "vda", From: l.a.node.DiskDir + "/web1/4/vda.raw", To: l.path},
 		"/attached": {Target: "vda", From: "/attached", To: l.path, Kept: true},
 	} {
+		l.cluster.ClearProposed()
 		l.a.removeRelocated(t.Context(), "web1", d)
-		if got := cluster.last.Origins["vda"]; got.MovedFrom != want || got.Path != l.path {
+		if got := l.cluster.Proposed()[0].Origins["vda"]; got.MovedFrom != want || got.Path != l.path {
 			t.Errorf("got %+v, want a move from %s", got, want)
 		}
 	}
 
-	cluster.err = errors.New("no leader")
+	l.cluster.Fail(errors.New("no leader"))
 	l.a.removeRelocated(t.Context(), "web1", apiv1.MovedDisk{Target: "vda", From: "/attached", To: l.path, Kept: true})
 	if got := strings.Count(log.String(), "may not be retired"); got != 1 {
 		t.Errorf("got the log %q, want one warning about the failed report", log)

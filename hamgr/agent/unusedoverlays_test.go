@@ -21,7 +21,7 @@ func TestHalfMergedImageIsMarked(t *testing.T) {
 	for _, mixed := range []bool{false, true} {
 		got, err := image.LoadOwn(l.a.node.Libvirt, oldUUID)
 		l.must(err)
-		list := l.a.setAsideImages(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, got, l.cluster.state)
+		list := l.a.setAsideImages(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, got, l.cluster.Current)
 		if len(list) != 1 || strings.Contains(list[0].Reason, "corrupt without its overlay") != mixed {
 			t.Errorf("got %+v, want one image that is marked as half merged: %t", list, mixed)
 		}
@@ -57,7 +57,7 @@ func TestOverlayWithSnapshotsIsListedAsKept(t *testing.T) {
 	l.must(storage.Record(filepath.Split(file)))
 	want := func(answer apiv1.Deletable) {
 		t.Helper()
-		got, err := l.a.unusedCopies(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.cluster.state)
+		got, err := l.a.unusedCopies(t.Context(), diskstore.Guest{Name: "web1", UUID: oldUUID}, l.cluster.Current)
 		if err != nil || len(got) != 1 || got[0].Deletable != answer {
 			t.Errorf("got %+v and %v, want the answer %s", got, err, answer)
 		}

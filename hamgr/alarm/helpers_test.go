@@ -6,21 +6,22 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/config"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/inspector/strict"
 )
 
 // agreed is a fake cluster with one leader.
 type agreed struct {
 	*testing.T
-	mu      sync.Mutex // guards what follows
-	state   core.State
-	leader  string
-	changed []chan struct{}
+	*clustertest.Cluster
+	leader atomic.Value // its name
 }
 
 // member is a node of that cluster.
@@ -30,92 +31,47 @@ type member struct {
 }
 
 func newAgreed(t *testing.T) *agreed {
-	c := &agreed{T: t, leader: "h3"}
-	for _, n := range []string{"h1", "h2", "h3"} {
-		c.must(core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: n, ID: n, Addr: n}})
-	}
+	c := &agreed{T: t, Cluster: clustertest.New(t, "h1", "h2", "h3")}
+	c.lead("h3")
 	c.protect("web1")
 	return c
 }
 
 // protect protects a guest on h1, with its replica on h2.
 func (c *agreed) protect(domain string) {
-	p := core.Protection{
-		Order: core.Order{Domain: domain, UUID: domain, Mode: core.Buffer},
-		Owner: core.Owner{Primary: "h1", Backup: "h2"},
-	}
-	c.must(core.Command{Kind: core.Protect, Domain: domain, Protection: &p})
-	c.about(domain, core.Command{Kind: core.Synced})
+	c.Protect(core.Order{Domain: domain, UUID: domain, Mode: core.Buffer}, "h1", "h2")
 }
 
 // about returns a command for the guest's current generation.
 func (c *agreed) about(domain string, cmd core.Command) {
-	cmd.Domain, cmd.Generation = domain, c.State().Protections[domain].Generation
+	cmd.Domain, cmd.Generation = domain, c.Guest(domain).Generation
 	c.must(cmd)
 }
 
 func (c *agreed) must(cmd core.Command) {
 	c.Helper()
-	if err := c.Propose(c.Context(), cmd); err != nil {
-		c.Fatal(err)
-	}
+	check.Must(c.T, c.Apply(cmd))
 }
 
-func (c *agreed) Propose(_ context.Context, cmd core.Command) error {
-	cmd.Time = time.Now().UTC()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := core.Apply(&c.state, c.state.Index+1, cmd)
-	c.pulse()
-	return err
+func (c *agreed) Propose(ctx context.Context, cmd core.Command) error {
+	defer news.Tell()
+	return c.Cluster.Propose(ctx, cmd)
 }
 
 func (c *agreed) note(m memo) {
 	text, err := json.Marshal(m)
-	if err != nil {
-		c.Fatal(err)
-	}
+	check.Must(c.T, err)
 	c.must(core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
 }
 
-func (c *agreed) pulse() {
-	news.Tell()
-	for _, ch := range c.changed {
-		select {
-		case ch <- struct{}{}:
-		default:
-		}
-	}
-}
-
 func (c *agreed) lead(name string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.leader = name
-	c.pulse()
-}
-
-func (c *agreed) State() core.State {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.state
+	c.leader.Store(name)
+	c.EditState(func(*core.State) {}) // An election wakes the watchers.
 }
 
 func (c *agreed) LatestState(context.Context) (core.State, error) { return c.State(), nil }
 
-func (c *agreed) Watch() (<-chan struct{}, func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	ch := make(chan struct{}, 1)
-	c.changed = append(c.changed, ch)
-	return ch, func() {}
-}
-
-func (m member) IsLeader() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.leader == m.name
-}
+func (m member) IsLeader() bool { return m.leader.Load() == m.name }
 
 // run runs the nodes' alarms until the test ends.
 func (c *agreed) run(memoInterval time.Duration, receivers []config.Receiver, names ...string) *logs {

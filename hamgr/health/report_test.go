@@ -9,22 +9,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 // testCluster applies the reports of h1 to a real state.
 type testCluster struct {
 	Table
-	state     core.State
+	*clustertest.Cluster
 	proposals int
 	before    func(context.Context, core.Command) error
 }
-
-func newTestCluster(runID string) *testCluster {
-	return &testCluster{state: core.State{Nodes: map[string]core.Node{"h1": {Name: "h1", RunID: runID}}}}
-}
-
-func (c *testCluster) State() core.State { return c.state }
 
 func (c *testCluster) Propose(ctx context.Context, cmd core.Command) error {
 	c.proposals++
@@ -34,7 +30,7 @@ func (c *testCluster) Propose(ctx context.Context, cmd core.Command) error {
 			return err
 		}
 	}
-	return core.Apply(&c.state, c.state.Index+1, cmd)
+	return c.Cluster.Propose(ctx, cmd)
 }
 
 // want runs the reporter for d, and checks the number of its proposals and the cluster's records.
@@ -46,7 +42,7 @@ func (c *testCluster) want(t *testing.T, d time.Duration, proposals int, records
 	c.Report(ctx, "h1", c, slog.New(slog.DiscardHandler))
 
 	var got []string
-	for _, r := range c.state.Parts["h1"] {
+	for _, r := range c.State().Parts["h1"] {
 		got = append(got, fmt.Sprint(r.Name, " ", r.Health))
 	}
 	if c.proposals != proposals || strings.Join(got, ", ") != records {
@@ -56,7 +52,7 @@ func (c *testCluster) want(t *testing.T, d time.Duration, proposals int, records
 
 func TestEachChangeIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(core.NewRunID("1"))
+		c := &testCluster{Cluster: clustertest.New(t, "h1")}
 		c.Set(cable)
 		c.Set(withHealth(disk, core.HealthFailed))
 		c.want(t, time.Minute, 2, "br0 healthy, /srv failed")
@@ -71,14 +67,13 @@ func TestEachChangeIsReportedOnce(t *testing.T) {
 
 func TestReportsSurviveTrouble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(core.NewRunID("1"))
-		delete(c.state.Nodes, "h1") // A node reports nothing until it has registered.
+		c := &testCluster{Cluster: clustertest.New(t)} // A node reports nothing until it has registered.
 		c.Set(cable)
 		c.Set(disk)
 		c.want(t, time.Minute, 0, "")
 
 		// The leader hangs, so the second part is not tried.
-		c.state.Nodes["h1"] = core.Node{Name: "h1", RunID: core.NewRunID("2")}
+		c.Register("h1", "127.0.0.1")
 		c.before = func(ctx context.Context, _ core.Command) error { <-ctx.Done(); return ctx.Err() }
 		c.want(t, proposeTimeout+time.Millisecond, 1, "")
 
@@ -91,9 +86,7 @@ func TestReportsSurviveTrouble(t *testing.T) {
 		c.want(t, time.Millisecond, 2, "br0 failed, /srv healthy")
 
 		// The report that timed out is applied after all.
-		if err := c.Propose(t.Context(), cable.Report("h1")); err != nil {
-			t.Fatal(err)
-		}
+		check.Must(t, c.Propose(t.Context(), cable.Report("h1")))
 		c.want(t, time.Minute, 1, "br0 failed, /srv healthy")
 	})
 }
@@ -118,7 +111,7 @@ func TestRecordThatDiffersNeedsAnotherReport(t *testing.T) {
 }
 
 func TestUnregisteredNodeReportsNothing(t *testing.T) {
-	c := newTestCluster(core.NewRunID("1"))
+	c := &testCluster{Cluster: clustertest.New(t, "h1")}
 	c.Set(disk)
 	if err := c.reportChanges(t.Context(), "h2", c); err != nil || c.proposals != 0 {
 		t.Errorf("got %d proposals and the error %v, want neither", c.proposals, err)
@@ -128,7 +121,7 @@ func TestUnregisteredNodeReportsNothing(t *testing.T) {
 func TestOnlyFailedReportsAreLogged(t *testing.T) {
 	for failure, want := range map[error]int{nil: 0, core.ErrBadCommand: 1, context.DeadlineExceeded: 1} {
 		synctest.Test(t, func(t *testing.T) {
-			c := newTestCluster(core.NewRunID("1"))
+			c := &testCluster{Cluster: clustertest.New(t, "h1")}
 			c.Set(disk)
 			c.before = func(context.Context, core.Command) error { return failure }
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -6,49 +6,25 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 // managers holds the cluster's replicated state in memory.
 type managers struct {
-	mu      sync.Mutex // guards the fields below
-	state   core.State
-	watch   map[chan struct{}]bool
+	*clustertest.Cluster
+	changed func(c core.Command, err error)
+
+	mu      sync.Mutex      // guards the fields below
 	silent  map[string]bool // the hosts that are down
 	waiting bool            // the leader's decisions are suspended
-	changed func(c core.Command, err error)
-}
-
-func (m *managers) State() core.State {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.state
-}
-
-func (m *managers) Watch() (<-chan struct{}, func()) {
-	c := make(chan struct{}, 1)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.watch[c] = true
-	return c, func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		delete(m.watch, c)
-	}
 }
 
 func (m *managers) apply(c core.Command) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c.Time = time.Now()
-	err := core.Apply(&m.state, m.state.Index+1, c)
+	err := m.Apply(c)
 	m.changed(c, err)
-	for w := range m.watch {
-		select {
-		case w <- struct{}{}:
-		default:
-		}
-	}
 	return err
 }
 
@@ -75,7 +51,7 @@ func (m *managers) silence(host string, silent bool) {
 // decide applies the leader's current decisions.
 func (m *managers) decide(hosts []*host) {
 	m.mu.Lock()
-	s, v := m.state, core.View{Now: time.Now()}
+	s, v := m.State(), core.View{Now: time.Now()}
 	dead := map[string]bool{}
 	for _, h := range hosts {
 		if dead[h.name] = m.silent[h.name]; !dead[h.name] {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
@@ -56,7 +57,7 @@ func newWorld(t *testing.T, guests int) *world {
 	must(t, err)
 	w := &world{T: t, began: time.Now(), packets: heard}
 	t.Cleanup(unplugAll) // It runs after the cleanups of everything that uses the links.
-	w.managers = &managers{watch: map[chan struct{}]bool{}, silent: map[string]bool{}, changed: w.tell}
+	w.managers = &managers{Cluster: clustertest.New(t), silent: map[string]bool{}, changed: w.tell}
 	for _, n := range networks {
 		must(t, bridge.Make(n))
 		must(t, up(n))
@@ -117,7 +118,7 @@ func (w *world) tell(c core.Command, err error) {
 	}
 	more := ""
 	if c.Scale != nil {
-		g := w.managers.state.ScaleGroups[c.Domain]
+		g := w.managers.State().ScaleGroups[c.Domain]
 		more = fmt.Sprintf(" member %d: slots %v, before %v, serve %v, heard %d",
 			c.Scale.Member, g.Slots, g.Before, g.Serve, g.Heard)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -75,14 +76,6 @@ func TestUsageFollowsTheGuest(t *testing.T) {
 	})
 }
 
-type fixedCluster struct {
-	node.Cluster
-	state core.State
-}
-
-func (c fixedCluster) State() core.State              { return c.state }
-func (fixedCluster) Watch() (<-chan struct{}, func()) { return nil, func() {} }
-
 func TestWatchFeedsTheMonitor(t *testing.T) {
 	libvirt, err := virt.Open(t.Context(), "test:///default")
 	check.Must(t, err)
@@ -91,7 +84,7 @@ func TestWatchFeedsTheMonitor(t *testing.T) {
 	check.Must(t, err)
 
 	p := core.Protection{Order: core.Order{Domain: "test", UUID: info.UUID}, Owner: core.Owner{Primary: "h1"}}
-	cluster := fixedCluster{state: core.State{Index: 1, Protections: map[string]core.Protection{"test": p}}}
+	cluster := &clustertest.Stub{Current: core.State{Index: 1, Protections: map[string]core.Protection{"test": p}}}
 	config := node.Config{Name: "h1", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
 	n := node.New(config, cluster)
 	n.Libvirt, libvirt.Images.Shared = libvirt, Images(info.Domain)

@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -37,7 +38,7 @@ type driverHost struct {
 	*Reconciler
 	t       *testing.T
 	libvirt *virt.Host
-	state   core.State
+	cluster clustertest.Stub
 }
 
 func newDriverHost(t *testing.T) *driverHost {
@@ -52,10 +53,10 @@ func newDriverHost(t *testing.T) *driverHost {
 		Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: h.libvirt.Images.Own,
 		Log:  slog.New(slog.DiscardHandler),
 		Host: func(core.Node) hosts.Host { return hoststest.Local(emptyHost{}) },
-	}, h)
+	}, &h.cluster)
 	n.Libvirt = h.libvirt
 	never := func(string) bool { return false }
-	h.Reconciler = New(n, Agent{State: h.State, HasJob: never, HasReplica: never})
+	h.Reconciler = New(n, Agent{State: h.cluster.State, HasJob: never, HasReplica: never})
 
 	h.define("")
 	check.Must(t, definition.Record(t.Context(), h.libvirt, "shop"))
@@ -88,10 +89,6 @@ func (h *driverHost) close() {
 	}
 }
 
-func (h *driverHost) State() core.State                           { return h.state }
-func (h *driverHost) Watch() (<-chan struct{}, func())            { return nil, func() {} }
-func (h *driverHost) Propose(context.Context, core.Command) error { return nil }
-
 // emptyHost is a host that responds, and has no guests.
 type emptyHost struct{}
 
@@ -100,7 +97,7 @@ func (emptyHost) Definition(context.Context, string) (string, error) { return ""
 // reconcile runs one round, and returns the guest's title, or "" if it is no longer defined.
 func (h *driverHost) reconcile(s core.State) string {
 	h.t.Helper()
-	h.state = s
+	h.cluster.Current = s
 	check.Must(h.t, h.round(h.t.Context()))
 	h.tasks.wait()
 

@@ -125,7 +125,7 @@ func TestOnlyAnExpectedOverlayNeedsNoSpace(t *testing.T) {
 		}, want: 7},
 		"its name is taken": {prepare: func(h imageHost) { must(t, os.WriteFile(h.setAside().Path, nil, 0o600)) }, want: 7},
 		"it has diverged": {
-			prepare: func(h imageHost) { h.Cluster = managers{protectedOnH2(func(p *core.Protection) { p.DisksSince = 4 })} }, want: 7,
+			prepare: func(h imageHost) { h.Cluster = clusterOnH2(func(p *core.Protection) { p.DisksSince = 4 }) }, want: 7,
 		},
 		"a disk is on a share": {prepare: func(imageHost) {}, backing: &image.Image{Path: "/share/b"}, want: 7},
 	} {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
@@ -28,7 +29,7 @@ func TestRestoredDisks(t *testing.T) {
 		{"with a copy of its user's", []string{"7", "before-upgrade"}, core.Ended{}, "7"},
 		{"the protection of another guest has ended", []string{"7"}, core.Ended{UUID: "v", Generation: 8}, "7"},
 	} {
-		n := &Node{Config: Config{DiskDir: t.TempDir()}, Cluster: managers{core.State{Ended: map[string]core.Ended{"g1": c.ended}}}}
+		n := &Node{Config: Config{DiskDir: t.TempDir()}, Cluster: &clustertest.Stub{Current: core.State{Ended: map[string]core.Ended{"g1": c.ended}}}}
 		all := n.DisksOf("g1", "u")
 		for _, dir := range c.dirs {
 			must(t, os.MkdirAll(filepath.Join(all, dir), 0o755))
@@ -51,7 +52,7 @@ func TestDisksOfAnyName(t *testing.T) {
 			"protected": {Protections: map[string]core.Protection{"other": {Order: core.Order{UUID: "v"}}, name: {Order: core.Order{UUID: uuid}}}},
 			"ended":     {Ended: map[string]core.Ended{"other": {UUID: "v"}, name: {UUID: uuid}}},
 		} {
-			n := &Node{Config: Config{DiskDir: t.TempDir()}, Cluster: managers{s}}
+			n := &Node{Config: Config{DiskDir: t.TempDir()}, Cluster: &clustertest.Stub{Current: s}}
 			dir := n.DisksOf(name, uuid)
 			if err := os.Mkdir(dir, 0o755); err != nil || !utf8.ValidString(dir) {
 				t.Errorf("%s: %v", name, err)

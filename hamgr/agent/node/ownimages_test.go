@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -39,6 +40,10 @@ func protectedOnH2(change func(*core.Protection)) core.State {
 	return core.State{Protections: map[string]core.Protection{"g1": p}}
 }
 
+func clusterOnH2(change func(*core.Protection)) *clustertest.Stub {
+	return &clustertest.Stub{Current: protectedOnH2(change)}
+}
+
 // releasedOnH2 is protectedOnH2 for a protection that has ended.
 func releasedOnH2(change func(*core.Ended)) core.State {
 	e := core.Ended{UUID: "u", Primary: "h2", Generation: 5, DisksSince: 3}
@@ -49,7 +54,7 @@ func releasedOnH2(change func(*core.Ended)) core.State {
 func newImageHost(t *testing.T) imageHost {
 	dir := t.TempDir()
 	h := imageHost{t: t, path: dir + "/g1.qcow2", aside: dir + "/g1.qcow2.hamgr-base", template: dir + "/template.raw"}
-	h.Node = &Node{Config: Config{Name: "h1", Log: quiet()}, Cluster: managers{protectedOnH2(func(*core.Protection) {})}}
+	h.Node = &Node{Config: Config{Name: "h1", Log: quiet()}, Cluster: clusterOnH2(func(*core.Protection) {})}
 	var err error
 	h.Libvirt, err = virt.Open(t.Context(), "test:///default")
 	must(t, err)
@@ -118,7 +123,7 @@ func TestWhereAGuestHasSettled(t *testing.T) {
 		"unprotected on a new timeline": {releasedOnH2(func(e *core.Ended) { e.DisksSince = 4 }), true, true},
 		"unknown":                       {core.State{}, false, true},
 	} {
-		n := &Node{Config: Config{Name: "h1"}, Cluster: managers{c.state}}
+		n := &Node{Config: Config{Name: "h1"}, Cluster: &clustertest.Stub{Current: c.state}}
 		if got, want := n.SettledOn("g1", "u"), map[bool]string{true: "h2"}[c.settled]; got != want {
 			t.Errorf("%s: got the host %q, want %q", name, got, want)
 		}
@@ -147,13 +152,13 @@ func TestOwnImageIsRecordedWithItsTimelineOrAWarning(t *testing.T) {
 
 // shiftingCluster has one state for the first question, and another from then on.
 type shiftingCluster struct {
-	managers
-	later core.State
+	Cluster
+	first, later core.State
 }
 
 func (c *shiftingCluster) State() core.State {
-	s := c.s
-	c.s = c.later
+	s := c.first
+	c.first = c.later
 	return s
 }
 
@@ -175,7 +180,7 @@ func TestImageIsSetAsideOnlyOnEvidenceThatItsGuestHasLeft(t *testing.T) {
 		"the description is damaged": {elsewhere, elsewhere, "<", false, true},
 	} {
 		h := newImageHost(t)
-		h.Cluster = &shiftingCluster{managers{c.first}, c.later}
+		h.Cluster = &shiftingCluster{h.Cluster, c.first, c.later}
 		err := h.SetAside(t.Context(), "g1", "u", c.xml)
 		if _, missing := os.Stat(h.aside); (missing == nil) != c.aside || (err != nil) != c.fails {
 			t.Errorf("%s: got %v, and %v for the new name, want it set aside: %t", name, err, missing, c.aside)
@@ -212,10 +217,10 @@ func TestWhichOwnImagesMayBeBases(t *testing.T) {
 			h.editImage(func(o *image.Own) { o.Damage = "a cluster is used twice" })
 		}, guestOnCopy, 0, "a cluster is used twice"},
 		"it has diverged": {func(h imageHost) {
-			h.Cluster = managers{protectedOnH2(func(p *core.Protection) { p.DisksSince = 4 })}
+			h.Cluster = clusterOnH2(func(p *core.Protection) { p.DisksSince = 4 })
 		}, guestOnCopy, 0, "no other copy has"},
 		"it was replaced": {func(h imageHost) {
-			h.Cluster = managers{protectedOnH2(func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": {Path: "/new"}} })}
+			h.Cluster = clusterOnH2(func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": {Path: "/new"}} })
 		}, guestOnCopy, 0, "has had another image"},
 	} {
 		h := newImageHost(t)
@@ -251,10 +256,10 @@ func TestWhenAnImageContinuesOnANewTimeline(t *testing.T) {
 		"an earlier timeline": func(p *core.Protection) { p.DisksSince++ },
 	} {
 		h := newImageHost(t)
-		h.Cluster = managers{protectedOnH2(func(p *core.Protection) {
+		h.Cluster = clusterOnH2(func(p *core.Protection) {
 			p.DisksSince, p.Continued = 4, core.Continuation{Host: "h1", DisksSince: 4}
 			change(p)
-		})}
+		})
 		h.UnchangedSinceShutdown = func(_, _, _ string) bool { return name != "it has changed" }
 		must(t, h.CatchUpOwn(t.Context(), "g1", "u"))
 		if got, err := image.OwnImages(h.Libvirt, "u"); (got["vda"].Timeline != 3) != (name == "") || err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"libvirt.org/go/libvirt"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -22,22 +23,10 @@ import (
 
 const shareGuestUUID, shareCloneUUID = "5d0c7a52-1b0e-4d0a-9a55-3c1d7f2e8b01", "5d0c7a52-1b0e-4d0a-9a55-3c1d7f2e8b02"
 
-// shareCluster records the proposals, and answers each with err.
-type shareCluster struct {
-	managers
-	proposed []core.Command
-	err      error
-}
-
-func (c *shareCluster) Propose(_ context.Context, command core.Command) error {
-	c.proposed = append(c.proposed, command)
-	return c.err
-}
-
 // shareHost is an imageHost whose image is on a share. The cluster also has h2, h3 and a witness.
 type shareHost struct {
 	imageHost
-	*shareCluster
+	*clustertest.Stub
 	shared core.SharedImage
 	used   map[string]bool // the answers of the hosts that are up
 	log    strings.Builder
@@ -48,12 +37,12 @@ type shareHost struct {
 
 func newShareHost(t *testing.T) *shareHost {
 	h := &shareHost{imageHost: newImageHost(t), used: map[string]bool{"h2": false, "h3": false}}
-	h.shareCluster = &shareCluster{managers: managers{protectedOnH2(func(*core.Protection) {})}}
-	h.s.Nodes = map[string]core.Node{}
+	h.Stub = clusterOnH2(func(*core.Protection) {})
+	h.Current.Nodes = map[string]core.Node{}
 	for _, name := range []string{"h1", "h2", "h3", "witness"} {
-		h.s.Nodes[name] = core.Node{Name: name, RunID: core.NewRunID("r"), Witness: name == "witness"}
+		h.Current.Nodes[name] = core.Node{Name: name, RunID: core.NewRunID("r"), Witness: name == "witness"}
 	}
-	h.Cluster, h.Host, h.Log = h.shareCluster, h.peer, slog.New(slog.NewTextHandler(&h.log, nil))
+	h.Cluster, h.Host, h.Log = h.Stub, h.peer, slog.New(slog.NewTextHandler(&h.log, nil))
 	h.Lease = func(core.State) time.Time { return time.Now().Add(time.Hour) }
 	h.Libvirt.Images.Shared = []string{filepath.Dir(h.path)}
 	h.editImage(func(o *image.Own) {
@@ -80,12 +69,12 @@ func (h *shareHost) askedHosts() string {
 }
 
 func (h *shareHost) edit(change func(*core.Protection)) {
-	p := h.s.Protections["g1"]
+	p := h.Current.Protections["g1"]
 	change(&p)
-	h.s.Protections["g1"] = p
+	h.Current.Protections["g1"] = p
 }
 
-func (h *shareHost) downgrade() { h.s.Nodes["h3"] = core.Node{Name: "h3", RunID: "r/14"} }
+func (h *shareHost) downgrade() { h.Current.Nodes["h3"] = core.Node{Name: "h3", RunID: "r/14"} }
 
 // define defines a guest with the disks vda, vdb and so on.
 func (h *shareHost) define(name, uuid string, images ...string) {
@@ -123,7 +112,7 @@ func TestUnreachableHostIsNotAskedAboutEachImage(t *testing.T) {
 	h := newShareHost(t)
 	want := func(ctx context.Context, failure string, requests int) {
 		t.Helper()
-		_, err := h.usedOn(ctx, h.s.Nodes["h2"], "u", image.Own{})
+		_, err := h.usedOn(ctx, h.Current.Nodes["h2"], "u", image.Own{})
 		if h.wantError(err, failure); len(h.asked) != requests {
 			t.Errorf("got %d requests so far, want %d", len(h.asked), requests)
 		}
@@ -155,9 +144,9 @@ func TestWhetherOtherHostsUseASharedImage(t *testing.T) {
 		"the guest runs":        {prepare: func(*shareHost) {}},
 		"h2 uses it":            {prepare: func(h *shareHost) { h.edit(off); h.used["h2"] = true }, used: true},
 		"the guest is off":      {prepare: func(h *shareHost) { h.edit(off) }, failure: "h3 cannot say"},
-		"unprotected":           {prepare: func(h *shareHost) { h.s.Protections = nil }},
-		"unprotected while off": {prepare: func(h *shareHost) { h.s.Protections, h.s.Ended = nil, ended }, failure: "h3 cannot say"},
-		"protected again":       {prepare: func(h *shareHost) { h.s.Ended = ended }},
+		"unprotected":           {prepare: func(h *shareHost) { h.Current.Protections = nil }},
+		"unprotected while off": {prepare: func(h *shareHost) { h.Current.Protections, h.Current.Ended = nil, ended }, failure: "h3 cannot say"},
+		"protected again":       {prepare: func(h *shareHost) { h.Current.Ended = ended }},
 		"the caller gives up":   {prepare: func(*shareHost) {}, cancelled: true, failure: "context canceled"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -198,16 +187,16 @@ func TestOwnImagesAreReportedWhenTheyChange(t *testing.T) {
 		"a namesake":           {prepare: func(h *shareHost) { h.edit(func(p *core.Protection) { p.UUID = "other" }) }},
 		"an older host":        {prepare: (*shareHost).downgrade},
 		"an unreadable record": {prepare: (*shareHost).breakRecord, failure: "read the record"},
-		"a new generation":     {prepare: func(h *shareHost) { h.err = core.ErrStaleGeneration }, reports: true, shared: true},
-		"no leader":            {prepare: func(h *shareHost) { h.err = errors.New("no leader") }, reports: true, shared: true, failure: "no leader"},
+		"a new generation":     {prepare: func(h *shareHost) { h.Fail(core.ErrStaleGeneration) }, reports: true, shared: true},
+		"no leader":            {prepare: func(h *shareHost) { h.Fail(errors.New("no leader")) }, reports: true, shared: true, failure: "no leader"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newShareHost(t)
 			c.prepare(h)
-			if h.wantError(h.ReportOwn(t.Context(), "g1", "u"), c.failure); (len(h.proposed) == 1) != c.reports {
-				t.Errorf("got %+v, want a report: %t", h.proposed, c.reports)
+			if h.wantError(h.ReportOwn(t.Context(), "g1", "u"), c.failure); (len(h.Proposed()) == 1) != c.reports {
+				t.Errorf("got %+v, want a report: %t", h.Proposed(), c.reports)
 			}
-			for _, got := range h.proposed {
+			for _, got := range h.Proposed() {
 				if got.Kind != core.ImagesRecorded || got.Generation != 5 || slices.Contains(got.ImageHost.Shared, h.shared) != c.shared ||
 					!c.shared && len(got.ImageHost.Shared) > 0 {
 					t.Errorf("got %+v with %+v, want the shared image in it: %t", got, got.ImageHost, c.shared)
@@ -219,8 +208,8 @@ func TestOwnImagesAreReportedWhenTheyChange(t *testing.T) {
 
 func TestSessionReportsItsOwnImages(t *testing.T) {
 	h := newShareHost(t)
-	if h.record(); len(h.proposed) != 1 {
-		t.Errorf("got %+v, want one report", h.proposed)
+	if h.record(); len(h.Proposed()) != 1 {
+		t.Errorf("got %+v, want one report", h.Proposed())
 	}
 }
 
@@ -245,7 +234,7 @@ func TestWhenThePrimarySetsAsideTheImageOfAnotherHost(t *testing.T) {
 		asked, failure string
 	}{
 		"h2 is down":            {prepare: func(*shareHost) {}, aside: true, asked: all},
-		"h2 was removed":        {prepare: func(h *shareHost) { delete(h.s.Nodes, "h2") }, aside: true, asked: "h3"},
+		"h2 was removed":        {prepare: func(h *shareHost) { delete(h.Current.Nodes, "h2") }, aside: true, asked: "h3"},
 		"h2 is up":              {prepare: func(h *shareHost) { h.used["h2"] = false }, asked: "h2"},
 		"h2 is the backup host": {prepare: edit(func(p *core.Protection) { p.Backup = "h2" })},
 		"h2 has diverged":       {prepare: edit(func(p *core.Protection) { p.Diverged = []string{"h2"} })},
@@ -280,7 +269,7 @@ func TestWhenThePrimarySetsAsideTheImageOfAnotherHost(t *testing.T) {
 				p.UUID, p.Primary, p.ImageHosts = shareGuestUUID, "h1", []core.ImageHost{{Name: "h2", Shared: []core.SharedImage{h.shared}}}
 			})
 			c.prepare(h)
-			p := h.s.Protections["g1"]
+			p := h.Current.Protections["g1"]
 			p.Generation = 5
 			h.wantError(h.SetAsideForOthers(t.Context(), p), c.failure)
 			h.wantAside(c.aside)
@@ -351,17 +340,17 @@ func TestHostReportsWhichImagesItHas(t *testing.T) {
 			c.prepare(h)
 			must(t, os.Rename(h.recordFile(), filepath.Join(filepath.Dir(h.recordFile()), uuid)))
 			must(t, h.ReportMoved(t.Context(), "g1", uuid, map[string]string{"vda": c.from}))
-			o := h.proposed[0].Origins["vda"]
+			o := h.Proposed()[0].Origins["vda"]
 			if got := o.Host + map[string]string{h.path: " runs"}[o.Path]; got != c.want || o.MovedFrom != c.from {
 				t.Errorf("got %+v, want %q and a move from %q", o, c.want, c.from)
 			}
 
 			// Once the state has the report, it is not repeated. A new host is.
-			h.edit(func(p *core.Protection) { p.ImageHosts = []core.ImageHost{*h.proposed[0].ImageHost} })
+			h.edit(func(p *core.Protection) { p.ImageHosts = []core.ImageHost{*h.Proposed()[0].ImageHost} })
 			must(t, h.ReportOwn(t.Context(), "g1", uuid))
-			h.edit(func(p *core.Protection) { p.Origins = p.OriginsAfter("h1", h.proposed[0].Origins) })
+			h.edit(func(p *core.Protection) { p.Origins = p.OriginsAfter("h1", h.Proposed()[0].Origins) })
 			must(t, h.ReportOwn(t.Context(), "g1", uuid))
-			if again := len(h.proposed) - 1; again != min(len(c.want), 1) {
+			if again := len(h.Proposed()) - 1; again != min(len(c.want), 1) {
 				t.Errorf("got %d more reports, want one if the origin lacked its host", again)
 			}
 		})
@@ -373,7 +362,7 @@ func TestNoOverlayLiesOnAFormerImage(t *testing.T) {
 	o := h.setAside()
 	for origin, former := range map[core.Origin]bool{{Path: h.path, Host: "h1"}: false, {Path: h.path, Host: "h3"}: true, {Path: "/b"}: true} {
 		s := protectedOnH2(func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": origin} })
-		h.Cluster = managers{s}
+		h.Cluster = &clustertest.Stub{Current: s}
 		err, bases := h.CheckBase(t.Context(), s, "g1", "u", o), h.ExpectedBases(t.Context(), "g1", "u")
 		if (err != nil) != former || (len(bases) == 0) != former {
 			t.Errorf("%+v: got %v and the bases %q, want a refusal: %t", origin, err, bases, former)
@@ -388,9 +377,9 @@ func TestImagesInUseAreReportedOnlyFromTheGuestsDefinition(t *testing.T) {
 	h.edit(func(p *core.Protection) { p.UUID, p.Primary = uuid, "h1" })
 	want := func(from map[string]string, failure string) {
 		t.Helper()
-		h.proposed = nil
-		if h.wantError(h.ReportMoved(t.Context(), "g1", uuid, from), failure); len(h.proposed) > 0 {
-			t.Errorf("got %+v, want no report", h.proposed)
+		h.ClearProposed()
+		if h.wantError(h.ReportMoved(t.Context(), "g1", uuid, from), failure); len(h.Proposed()) > 0 {
+			t.Errorf("got %+v, want no report", h.Proposed())
 		}
 	}
 	moved := map[string]string{"vda": "/b"}

@@ -6,19 +6,9 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 )
-
-// scriptedManagers answer each proposal with the next error.
-type scriptedManagers struct {
-	Cluster
-	answers []error
-}
-
-func (m *scriptedManagers) Propose(context.Context, core.Command) (err error) {
-	err, m.answers = m.answers[0], m.answers[1:]
-	return err
-}
 
 func TestReportThatSucceededAfterItsTimeout(t *testing.T) {
 	timeout := context.DeadlineExceeded
@@ -32,7 +22,9 @@ func TestReportThatSucceededAfterItsTimeout(t *testing.T) {
 		"there was no earlier attempt":    {core.Synced, []error{core.ErrWrongPhase}, core.ErrWrongPhase},
 		"a handover was refused":          {core.FailOver, []error{timeout, core.ErrWrongPhase}, core.ErrWrongPhase},
 	} {
-		n := &Node{Config: Config{Log: slog.New(slog.DiscardHandler)}, Cluster: &scriptedManagers{answers: c.answers}}
+		cluster := &clustertest.Stub{}
+		cluster.Fail(c.answers...)
+		n := &Node{Config: Config{Log: slog.New(slog.DiscardHandler)}, Cluster: cluster}
 		if err := n.Tell(t.Context(), core.Command{Kind: c.kind}); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}

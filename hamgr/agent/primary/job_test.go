@@ -1,7 +1,6 @@
 package primary
 
 import (
-	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -15,36 +14,13 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/test/bridge"
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// fakeCluster answers proposals in turn; the last answer stays.
-type fakeCluster struct {
-	state    core.State
-	answers  []error
-	proposed []core.Kind
-	heard    func() // called with each proposal; may be nil
-}
-
-func (c *fakeCluster) State() core.State                { return c.state }
-func (c *fakeCluster) Watch() (<-chan struct{}, func()) { return nil, func() {} }
-
-func (c *fakeCluster) Propose(_ context.Context, cmd core.Command) error {
-	if c.heard != nil {
-		c.heard()
-	}
-	c.proposed = append(c.proposed, cmd.Kind)
-	if len(c.answers) == 0 {
-		return nil
-	}
-	err := c.answers[0]
-	if len(c.answers) > 1 {
-		c.answers = c.answers[1:]
-	}
-	return err
-}
+type fakeCluster = clustertest.Stub
 
 // newJob is a job that was not started.
 func newJob(t *testing.T, c *fakeCluster, o core.Protection) *Job {
@@ -95,15 +71,16 @@ func TestChangedOptions(t *testing.T) {
 // TestTellRepeats until the managers have answered, and keeps a refusal.
 func TestTellRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &fakeCluster{answers: []error{errors.New("no leader"), errors.New("no leader"), core.ErrReplicaLost}}
+		c := &fakeCluster{}
+		c.Fail(errors.New("no leader"), errors.New("no leader"), core.ErrReplicaLost)
 		j := newJob(t, c, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1"}})
 		a := j.Tell(core.Command{Kind: core.Synced})
 		if err := a.Refused(); err != nil {
 			t.Errorf("before any answer: %v", err)
 		}
 		j.reporter.senders.Wait()
-		if want := []core.Kind{core.Synced, core.Synced, core.Synced}; !slices.Equal(c.proposed, want) || !errors.Is(a.Refused(), core.ErrReplicaLost) {
-			t.Errorf("told %v; refused: %v", c.proposed, a.Refused())
+		if want := []core.Kind{core.Synced, core.Synced, core.Synced}; !slices.Equal(c.ProposedKinds(), want) || !errors.Is(a.Refused(), core.ErrReplicaLost) {
+			t.Errorf("told %v; refused: %v", c.ProposedKinds(), a.Refused())
 		}
 	})
 }
@@ -112,9 +89,7 @@ func TestTellRepeats(t *testing.T) {
 func putBehindGate(t *testing.T, j *Job) {
 	bridge.NewHost(t).Tap("g0", "")
 	g, err := bufferqdisc.NewGate("g1", []string{"g0"}, time.Now().Add(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check.Must(t, err)
 	t.Cleanup(g.Abandon)
 	j.network.set(nil, g)
 }
@@ -124,15 +99,11 @@ func TestAttachedInterface(t *testing.T) {
 	j := newJob(t, &fakeCluster{}, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3}})
 	putBehindGate(t, j)
 	fd, err := bridge.OpenTAP("g1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check.Must(t, err)
 	defer unix.Close(fd)
 	gated := func(tap string) bool {
 		left, err := bufferqdisc.Left([]string{tap})
-		if err != nil {
-			t.Fatal(err)
-		}
+		check.Must(t, err)
 		return left
 	}
 	old := j.network.gate
@@ -165,7 +136,7 @@ func TestSilence(t *testing.T) {
 			cluster, was := &fakeCluster{}, false
 			j := newJob(t, cluster, core.Protection{Order: core.Order{Domain: "g1"}, Owner: core.Owner{Primary: "h1", Generation: 3}})
 			putBehindGate(t, j)
-			cluster.heard = func() { was = j.network.gate.Stats().Open }
+			cluster.OnPropose = func(core.Command) { was = j.network.gate.Stats().Open }
 			if say(j); was != open {
 				t.Errorf("%s, %s: open is %v", c.Kind, way, was)
 			}

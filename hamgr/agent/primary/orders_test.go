@@ -44,7 +44,7 @@ func requestMove(t *testing.T, mode core.Mode, blocked time.Duration) (*Job, *fa
 		Order: core.Order{Domain: "g1", Mode: mode},
 		Owner: core.Owner{Primary: "h1", Backup: "h2", Generation: 3, Phase: core.Protected},
 	}
-	c := &fakeCluster{state: core.State{Protections: map[string]core.Protection{"g1": o}}}
+	c := &fakeCluster{Current: core.State{Protections: map[string]core.Protection{"g1": o}}}
 	j, backup := newJob(t, c, o), blockedUntil(time.Now().Add(blocked))
 	j.node.Host = func(core.Node) hosts.Host { return hoststest.Local(backup) }
 	go j.approveMoves(t.Context())
@@ -72,8 +72,8 @@ func TestMoveIsHiddenUntilThePortForwards(t *testing.T) {
 			t.Error("the move does not wait for the guest's last changes")
 		}
 		simulate(10 * time.Second) // No session sends them, so that wait expires.
-		if request, _ := j.orders.pendingMove(); !j.Order().Moving || request != nil || len(c.proposed) > 0 {
-			t.Errorf("got %+v and the commands %v, want the move to proceed", j.Order(), c.proposed)
+		if request, _ := j.orders.pendingMove(); !j.Order().Moving || request != nil || len(c.ProposedKinds()) > 0 {
+			t.Errorf("got %+v and the commands %v, want the move to proceed", j.Order(), c.ProposedKinds())
 		}
 	})
 }
@@ -82,8 +82,8 @@ func TestMoveToABlockedPortFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j, c, o := requestMove(t, core.Checkpoint, 2*time.Minute)
 		simulate(hostnet.MaxBlocked + time.Second)
-		if j.Order().Moving || !slices.Equal(c.proposed, []core.Kind{core.MoveFailed}) {
-			t.Errorf("got %+v and the commands %v, want a failed move", j.Order(), c.proposed)
+		if j.Order().Moving || !slices.Equal(c.ProposedKinds(), []core.Kind{core.MoveFailed}) {
+			t.Errorf("got %+v and the commands %v, want a failed move", j.Order(), c.ProposedKinds())
 		}
 		o.MoveFailedAt = time.Now() // The job has missed the state between the failure and the next request.
 		j.Update(core.State{}, o)
@@ -104,8 +104,8 @@ func TestGuestIsNotPausedIfItsDestinationCannotFlush(t *testing.T) {
 		o.Disks, o.MoveFailedAt = true, time.Now()
 		j.Update(core.State{}, o)
 		simulate(time.Minute)
-		if j.Order().Moving || !slices.Equal(c.proposed, []core.Kind{core.MoveFailed}) {
-			t.Errorf("got %+v and the commands %v, want a failed move", j.Order(), c.proposed)
+		if j.Order().Moving || !slices.Equal(c.ProposedKinds(), []core.Kind{core.MoveFailed}) {
+			t.Errorf("got %+v and the commands %v, want a failed move", j.Order(), c.ProposedKinds())
 		}
 	})
 }
@@ -122,8 +122,8 @@ func TestWithdrawnMoveIsNotApproved(t *testing.T) {
 		}
 		j.orders.approveMove(request)
 		simulate(time.Hour)
-		if j.Order().Moving || len(c.proposed) > 0 {
-			t.Errorf("got %+v and the commands %v, want nothing to happen", j.Order(), c.proposed)
+		if j.Order().Moving || len(c.ProposedKinds()) > 0 {
+			t.Errorf("got %+v and the commands %v, want nothing to happen", j.Order(), c.ProposedKinds())
 		}
 	})
 }
@@ -157,7 +157,7 @@ func TestMoveStaysHiddenIfTheFlushIsRefused(t *testing.T) {
 					Owner: core.Owner{Primary: "h1", Backup: "h2", Generation: 3, Phase: core.Protected},
 				}
 				o.Disks = true
-				cluster := &fakeCluster{state: core.State{
+				cluster := &fakeCluster{Current: core.State{
 					Protections: map[string]core.Protection{"g1": o}, Nodes: map[string]core.Node{"h1": {}},
 				}}
 				j, backup := newJob(t, cluster, o), hoststest.Local(blockedUntil{})
@@ -173,8 +173,8 @@ func TestMoveStaysHiddenIfTheFlushIsRefused(t *testing.T) {
 				j.Update(core.State{}, o)
 
 				simulate(2 * time.Second)
-				if j.Order().Moving == c.refused || slices.Contains(cluster.proposed, core.MoveFailed) != c.refused {
-					t.Errorf("got %+v and the commands %v, want a refusal: %t", j.Order(), cluster.proposed, c.refused)
+				if j.Order().Moving == c.refused || slices.Contains(cluster.ProposedKinds(), core.MoveFailed) != c.refused {
+					t.Errorf("got %+v and the commands %v, want a refusal: %t", j.Order(), cluster.ProposedKinds(), c.refused)
 				}
 			})
 		})

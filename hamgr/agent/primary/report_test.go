@@ -43,7 +43,7 @@ func TestImagesAreRecordedBeforeAShutdownIsReported(t *testing.T) {
 			lastWrite = lastWrite.Add(time.Hour).Truncate(time.Second)
 			check.Must(t, os.Chtimes(path, time.Time{}, lastWrite))
 			var record []byte
-			cluster.heard = func() { record, _ = os.ReadFile(records[0]) }
+			cluster.OnPropose = func(core.Command) { record, _ = os.ReadFile(records[0]) }
 			send(core.Command{Kind: kind, Domain: "g1"})
 			if strings.Contains(string(record), strconv.FormatInt(lastWrite.UnixNano(), 10)) != want {
 				t.Errorf("%s, %s: got the record %s, want the time of the last write in it: %t", name, kind, record, want)
@@ -63,7 +63,7 @@ func TestOnlyTheStopOfARevertIsReportedAsThat(t *testing.T) {
 		cluster, p := &fakeCluster{}, guestIn(core.Buffer, phase)
 		r := newJob(t, cluster, p).reporter
 		r.node.Libvirt = h
-		cluster.state = core.State{Nodes: map[string]core.Node{"h1": {RunID: "r/" + strconv.Itoa(level)}}, Protections: map[string]core.Protection{"g1": p}}
+		cluster.Current = core.State{Nodes: map[string]core.Node{"h1": {RunID: "r/" + strconv.Itoa(level)}}, Protections: map[string]core.Protection{"g1": p}}
 		return r.withShutdownCause(core.Command{Kind: core.ShutDown, Domain: "g1"}).Reverts
 	}
 

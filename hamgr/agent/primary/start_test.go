@@ -51,7 +51,7 @@ func slowStart(t *testing.T, p core.Protection, change func(*libvirt.Domain) err
 	}))
 
 	synctest.Test(t, func(t *testing.T) {
-		m := newJob(t, &fakeCluster{state: core.State{Protections: map[string]core.Protection{"g1": p}}}, p).machine
+		m := newJob(t, &fakeCluster{Current: core.State{Protections: map[string]core.Protection{"g1": p}}}, p).machine
 		m.node.Libvirt = h
 		m.node.Lease = func(core.State) time.Time { return time.Now().Add(time.Hour) }
 		hangStart(t, h, change)

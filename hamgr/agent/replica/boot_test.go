@@ -121,14 +121,15 @@ func TestFailedBootKeepsItsDisksOnOffer(t *testing.T) {
 				test.prepare(c, dir+"/vda.raw")
 				return nil, errors.New("br0 is missing")
 			}
-			c.told = nil
+			c.ClearProposed()
 			order := c.guest()
 			c.Update(c.State())
 			check.Until(t, "the failover has ended", func() bool { return !c.TakeOver(order) })
 			c.close()
-			i := slices.IndexFunc(c.told, func(command core.Command) bool { return strings.Contains(command.Cause, "br0") })
-			if i < 0 || (c.told[i].Spare != nil) != test.offered {
-				t.Errorf("got the commands %+v, want the cause, and an offer = %t", c.told, test.offered)
+			told := c.Proposed()
+			i := slices.IndexFunc(told, func(command core.Command) bool { return strings.Contains(command.Cause, "br0") })
+			if i < 0 || (told[i].Spare != nil) != test.offered {
+				t.Errorf("got the commands %+v, want the cause, and an offer = %t", told, test.offered)
 			}
 		})
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -282,51 +283,34 @@ func (q *fakeQEMU) Activate(ctx context.Context, write func(io.Writer) error) er
 	return errors.Join(write(&q.activated), q.cluster.activate(ctx))
 }
 
-// site is the backup host h2 of guest g1, with disk_dir on a volume that can fail, and managers that run core.Apply.
+// site is the backup host h2 of guest g1, with disk_dir on a volume that can fail, and its cluster.
 type site struct {
 	*Host
+	*clustertest.Cluster
 	t      *testing.T
 	volume *volume.Volume
-
-	lock  sync.Mutex
-	state core.State
-	told  []core.Command // all proposals, including those that were refused
 }
 
-func (c *site) Watch() (<-chan struct{}, func()) { return nil, func() {} }
-
-func (c *site) State() core.State {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	return c.state.Clone()
-}
-
-func (c *site) Propose(_ context.Context, command core.Command) error {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	command.Time = time.Now()
-	c.told = append(c.told, command)
-	return core.Apply(&c.state, c.state.Index+1, command)
-}
-
-func (c *site) guest() core.Protection { return c.State().Protections["g1"] }
+func (c *site) guest() core.Protection { return c.Guest("g1") }
 
 // edit changes the cluster's record of g1 without a command, and returns the result.
 func (c *site) edit(change func(*core.Protection)) core.Protection {
-	c.lock.Lock()
-	defer c.lock.Unlock()
-	p := c.state.Protections["g1"]
-	change(&p)
-	c.state.Protections["g1"] = p
-	return p
+	c.Edit("g1", change)
+	return c.guest()
 }
+
+// put adds or replaces a guest without a command.
+func (c *site) put(p core.Protection) { c.Edit(p.Domain, func(old *core.Protection) { *old = p }) }
+
+// forget removes a guest without a trace.
+func (c *site) forget(name string) { c.EditState(func(s *core.State) { delete(s.Protections, name) }) }
 
 // toldDuring returns what the host proposes because of do.
 func (c *site) toldDuring(do func()) []core.Command {
-	c.told = nil
+	c.ClearProposed()
 	do()
 	c.work.Wait()
-	return c.told
+	return c.Proposed()
 }
 
 // wantTold checks the kinds of the commands that the host proposes because of do.
@@ -342,7 +326,7 @@ func (c *site) apply(commands ...core.Command) {
 	c.t.Helper()
 	for _, command := range commands {
 		command.Domain, command.Generation = "g1", c.guest().Generation
-		must(c.t, c.Propose(c.t.Context(), command))
+		must(c.t, c.Apply(command))
 	}
 }
 
@@ -431,13 +415,10 @@ func (c *site) reboot(s *replica) {
 
 // emptySite returns a site whose guest runs alone on h1.
 func emptySite(t *testing.T, mode core.Mode, diskDir string) *site {
-	c := &site{t: t}
+	c := &site{Cluster: clustertest.New(t, "h1", "h2", "h3"), t: t}
 	p := core.Protection{Order: core.Order{Domain: "g1", UUID: "u", Mode: mode, Disks: true}}
 	p.Owner = core.Owner{Primary: "h1", Phase: core.Solo, Generation: 1, DisksSince: 1}
-	c.state = core.State{Nodes: map[string]core.Node{}, Protections: map[string]core.Protection{"g1": p}}
-	for _, name := range []string{"h1", "h2", "h3"} {
-		c.state.Nodes[name] = core.Node{Name: name, ID: name, Addr: name, RunID: core.NewRunID(name)}
-	}
+	c.put(p)
 
 	config := node.Config{
 		Name: "h2", RunDir: t.TempDir(), DataDir: t.TempDir(), MemoryDir: t.TempDir(), DiskDir: diskDir,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
@@ -20,7 +21,7 @@ import (
 func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-		r := session(t, New(node.New(config, &managers{}), nil), 1, "a")
+		r := session(t, New(node.New(config, &clustertest.Stub{}), nil), 1, "a")
 		defer r.disks.Close()
 		defer r.disconnect()
 		go r.flushDisks()
@@ -55,7 +56,7 @@ func TestReplicaIsFlushedRarelyButCheckedOften(t *testing.T) {
 func TestReplicaIsFlushedOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-		h := New(node.New(config, &managers{}), nil)
+		h := New(node.New(config, &clustertest.Stub{}), nil)
 		r := session(t, h, 1, "a")
 		defer r.disks.Close()
 		enlist(r)
@@ -124,7 +125,7 @@ func TestMoveIsNotRefusedAfterTheClockHasSteppedBack(t *testing.T) {
 					Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 					VerifyInterval: 720 * time.Hour,
 				}
-				h := New(node.New(config, &managers{}), nil)
+				h := New(node.New(config, &clustertest.Stub{}), nil)
 				r := session(t, h, 1, "a")
 				defer time.Sleep(time.Second) // The write-back ends.
 				defer r.disks.Close()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -20,7 +21,7 @@ import (
 
 func TestHandoverNeedsItsBitmapAndUnchangedFiles(t *testing.T) {
 	dir := t.TempDir()
-	n := node.New(node.Config{RunDir: dir, DataDir: dir, Log: slog.New(slog.DiscardHandler)}, &managers{})
+	n := node.New(node.Config{RunDir: dir, DataDir: dir, Log: slog.New(slog.DiscardHandler)}, &clustertest.Stub{})
 	n.Libvirt = &virt.Host{Images: virt.Images{Own: dir}}
 	image := filepath.Join(dir, "vda.raw")
 	must(t, os.WriteFile(image, []byte("old"), 0o600))

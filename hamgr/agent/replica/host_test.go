@@ -13,22 +13,13 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/identity"
 	"github.com/hamgr/hamgr/hamgr/transport"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
-
-// managers record the commands that they receive.
-type managers struct{ told []core.Kind }
-
-func (m *managers) State() core.State                { return core.State{} }
-func (m *managers) Watch() (<-chan struct{}, func()) { return nil, func() {} }
-func (m *managers) Propose(_ context.Context, c core.Command) error {
-	m.told = append(m.told, c.Kind)
-	return nil
-}
 
 // A restore that has begun is finished when the daemon stops.
 func TestStoppingDoesNotInterruptARestore(t *testing.T) {
@@ -90,7 +81,7 @@ func TestRejected(t *testing.T) {
 	ln, err := h2.Listen(transport.Checkpoint)
 	must(t, err)
 	var log bytes.Buffer
-	n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(&log, nil))}, &managers{})
+	n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(&log, nil))}, &clustertest.Stub{})
 	served := make(chan struct{})
 	go func() { New(n, nil).Serve(t.Context(), ln); close(served) }()
 	defer func() {
@@ -120,7 +111,7 @@ func TestRejected(t *testing.T) {
 // TestMovesFromItsPrimary checks that a live migration is accepted only from the host that replicates the
 // guest's disks.
 func TestMovesFromItsPrimary(t *testing.T) {
-	b := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{}), nil)
+	b := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &clustertest.Stub{}), nil)
 	for name, boot := range map[string]bool{"g1": true, "g2": false} {
 		enlist(newReplica(b, wire.Hello{Domain: name, Primary: "h1", Generation: 4, Boot: boot}))
 	}

@@ -23,7 +23,7 @@ func TestLostGuestGetsAJanitorWithoutCopies(t *testing.T) {
 	p.Disks, p.Former, p.Since, p.Primary = true, "h2", time.Now(), "h1"
 	for phase, want := range map[core.Phase]bool{core.Solo: false, core.Lost: true} {
 		p.Phase = phase
-		c.state.Protections[p.Domain] = p
+		c.put(p)
 		c.round()
 		if _, got := c.janitors.Load(guestOf(p)); got != want {
 			t.Errorf("got a janitor = %t for a guest that is %s, want %t", got, phase, want)

@@ -11,7 +11,9 @@ import (
 
 func TestCopyOutsideItsPoolIsReported(t *testing.T) {
 	c := emptySite(t, core.ModeRestart, t.TempDir())
-	c.state.Parts = map[string][]core.PartRecord{"h1": {{Part: core.Part{Pools: []string{"ssd"}}}}}
+	c.EditState(func(s *core.State) {
+		s.Parts = map[string][]core.PartRecord{"h1": {{Part: core.Part{Pools: []string{"ssd"}}}}}
+	})
 	hello := wire.Hello{Domain: "g1", UUID: "u", Disks: []wire.Disk{
 		{Target: "vda", Pool: "ssd"}, {Target: "vdb", Pool: "ssd"}, {Target: "vdc", Pool: "default"},
 		{Target: "vdd", Pool: "ssd", Backing: &wire.Image{}},

@@ -66,7 +66,7 @@ func (c offerSite) wantBoot(offer core.Spare, session string, wantErr error) {
 	offer.Node = "h2"
 	p := c.guest()
 	p.Owner, p.Spare = core.Owner{Primary: "h1", Phase: core.Lost, Generation: 9}, offer
-	c.state.Protections["g1"] = p
+	c.put(p)
 	to := c.node.Disks().CopyDir(guestOf(p), 8)
 	err := c.moveStale(p, to)
 	c.work.Wait()
@@ -214,7 +214,7 @@ func TestOfferIsWithdrawnOnlyWhenNoCopyIsLeft(t *testing.T) {
 	c := newOfferSite(t, "a")
 	p := c.guest()
 	p.Phase, p.Spare = core.Lost, core.Spare{Node: "h2", Of: c.until(0)}
-	c.state.Protections["g1"] = p
+	c.put(p)
 	if c.withdrawLostStale(t.Context(), p) {
 		t.Error("got the offer of an intact copy withdrawn, want it kept")
 	}

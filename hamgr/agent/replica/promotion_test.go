@@ -232,9 +232,8 @@ func TestPromotionIsFinishedAfterAPowerCut(t *testing.T) {
 				c.apply(core.Command{Kind: kind})
 			}
 			c.reboot(s)
-			if p := c.guest(); test.change != nil {
-				test.change(&p)
-				c.state.Protections["g1"] = p
+			if test.change != nil {
+				c.edit(test.change)
 			}
 			must(t, c.node.Disks().FinishPromotions(c.State()))
 			wantRole(t, storage.Inspect(s.diskDir()), test.want)

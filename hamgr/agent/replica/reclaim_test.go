@@ -74,7 +74,7 @@ func TestClosedCopyYieldsItsSpaceBesideAFrozenPool(t *testing.T) {
 func TestCopyInTwoPlacesIsKeptWhileItIsNeeded(t *testing.T) {
 	for name, change := range map[string]func(*site){
 		"the guest has been released": (*site).release,
-		"the guest is not known":      func(c *site) { delete(c.state.Protections, "g1") },
+		"the guest is not known":      func(c *site) { c.forget("g1") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, _ := pooledSite(t)
@@ -290,7 +290,7 @@ func TestReasonForKeepingACopyInTwoPlacesIsLogged(t *testing.T) {
 	c.commit(r)
 	c.endSession(r)
 	failCopy(t, r.diskDir())
-	delete(c.state.Protections, "g1")
+	c.forget("g1")
 
 	copies, err := c.copiesOf(g1)
 	must(t, err)

@@ -85,7 +85,7 @@ var endings = []struct {
 
 // propose applies a command about the session's generation, which the managers may refuse.
 func (c *cluster) propose(kind core.Kind) error {
-	err := c.Propose(context.Background(), core.Command{Kind: kind, Domain: "g1", Generation: c.hello.Generation})
+	err := c.Apply(core.Command{Kind: kind, Domain: "g1", Generation: c.hello.Generation})
 	c.reconcile()
 	return err
 }

@@ -125,7 +125,7 @@ func TestCopyOfAFailedBootSurvivesUnprotect(t *testing.T) {
 
 func TestReplicaOfAnUnknownGuestIsKept(t *testing.T) {
 	c, s := newSite(t)
-	c.state = core.State{}
+	c.EditState(func(s *core.State) { *s = core.State{} })
 	must(t, s.release(nil))
 	c.wantStates(core.CopyOutdated)
 }
@@ -186,9 +186,9 @@ func (c *site) register(n core.Node, reportDisks bool) {
 func (c *site) protectAgain(history string) {
 	p := core.Protection{Order: c.guest().Order, Owner: core.Owner{Primary: c.guest().Primary}}
 	must(c.t, c.Propose(c.t.Context(), core.Command{Kind: core.Unprotect, Domain: "g1"}))
-	nodes := c.state.Nodes
+	nodes := c.State().Nodes
 	if history != "control" {
-		c.state, c.node.ClusterID = core.State{}, "new"
+		c.EditState(func(s *core.State) { *s, c.node.ClusterID = core.State{}, "new" })
 	}
 	for _, n := range nodes {
 		if n.Name != "h2" || !strings.HasPrefix(history, "h2 joins") {

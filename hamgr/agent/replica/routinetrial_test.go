@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/storage"
@@ -58,21 +59,13 @@ func TestInterruptedTrialLoadBacksOff(t *testing.T) {
 	}
 }
 
-// syncingCluster has a guest that is always syncing to h1.
-type syncingCluster struct{ node.Cluster }
-
-func (syncingCluster) State() core.State {
-	var p core.Protection
-	p.Backup, p.Phase = "h1", core.Syncing
-	return core.State{Protections: map[string]core.Protection{"g2": p}}
-}
-
 func TestRoutineTrialLoadWaitsWhileAnotherGuestSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const session = time.Hour + time.Second
 		stream, cancel := context.WithTimeout(t.Context(), session)
 		defer cancel()
-		n := &node.Node{Config: node.Config{Name: "h1"}, Cluster: syncingCluster{}}
+		syncing := map[string]core.Protection{"g2": {Owner: core.Owner{Backup: "h1", Phase: core.Syncing}}}
+		n := &node.Node{Config: node.Config{Name: "h1"}, Cluster: &clustertest.Stub{Current: core.State{Protections: syncing}}}
 		r, began := &replica{host: &Host{}, node: n, ctx: t.Context(), stream: stream}, time.Now()
 		if err := r.runRoutineTrialLoad(); err != nil || time.Since(began) != session {
 			t.Errorf("got %v after %v, want nil when the session ends after %v", err, time.Since(began), session)

@@ -52,10 +52,8 @@ func fillUnits(t *testing.T, d *storage.Disks, epoch, first, end uint64) error {
 func (c *site) openSeed(name string, disks []wire.Disk) (*storage.Disks, error) {
 	p := core.Protection{Order: core.Order{Domain: name, UUID: name, Disks: true}}
 	p.Owner = core.Owner{Primary: "h1", Backup: "h3", Phase: core.Protected, Generation: 2, DisksSince: 1}
-	p.Seed.Host = "h2"
-	c.lock.Lock()
-	c.state.Protections[name] = p
-	c.lock.Unlock()
+	p.Seed.Host, p.OutputFenced = "h2", true
+	c.put(p)
 	d, _, err := c.openCopy(wire.Hello{Seed: true, Domain: name, UUID: name, Generation: 2, Session: "s", Disks: disks})
 	if d != nil {
 		c.t.Cleanup(func() { d.Close() })
@@ -149,9 +147,8 @@ func TestSeedsLeaveSpaceForReplicas(t *testing.T) {
 func TestClosedCopiesOfOtherGuestsGoByRank(t *testing.T) {
 	c := smallSite(t)
 	awaited, seed, leftover := c.leaveSeed("g2", 14), c.leaveSeed("g3", 14), c.leaveSeed("g4", 14)
-	g2, g4 := c.state.Protections["g2"], c.state.Protections["g4"]
-	g2.Keeper, g4.Seed = "h2", core.SeedState{}
-	c.state.Protections["g2"], c.state.Protections["g4"] = g2, g4
+	c.Edit("g2", func(p *core.Protection) { p.Keeper = "h2" })
+	c.Edit("g4", func(p *core.Protection) { p.Seed = core.SeedState{} })
 
 	if _, err := c.openSeed("g5", vda(32, 32)); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("got %v for a seed that fits only in place of another one, want ENOSPC", err)
@@ -175,8 +172,8 @@ func TestCopiesOfUnknownGuestsAreDeletedOnlyWithoutACommit(t *testing.T) {
 	c := smallSite(t)
 	committed, unfinished := c.leaveSeed("g2", 14), c.leaveSeed("g3", 14)
 	must(t, os.Truncate(filepath.Join(filepath.Dir(unfinished), "replica"), 0))
-	delete(c.state.Protections, "g2")
-	delete(c.state.Protections, "g3")
+	c.forget("g2")
+	c.forget("g3")
 	c.openSession("a", vda(64, 50))
 	wantExists(t, false, unfinished)
 	wantExists(t, true, committed)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
@@ -42,7 +43,7 @@ func TestFailedNewCopyKeepsTheStaleReplica(t *testing.T) {
 // TestResyncWaitsForThePreviousMerge checks that an unfinished merge never leads to a resync in place.
 func TestResyncWaitsForThePreviousMerge(t *testing.T) {
 	config := node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
-	host := New(node.New(config, &managers{}), nil)
+	host := New(node.New(config, &clustertest.Stub{}), nil)
 	for name, c := range map[string]struct {
 		merging int  // the number of calls that do not finish the merge
 		wanted  bool // the cluster still wants the replica

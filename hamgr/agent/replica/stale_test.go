@@ -14,6 +14,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
@@ -61,7 +62,7 @@ func diskPayload(t *testing.T, data []byte) []byte {
 // has overwritten it.
 func TestOlderCopyIsBooted(t *testing.T) {
 	for _, room := range []bool{true, false} {
-		n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{})
+		n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &clustertest.Stub{})
 		b := New(n, nil)
 		s := session(t, b, 1, "a")
 		s.disks.Expect(1, 1)
@@ -98,7 +99,7 @@ func TestOlderCopyIsBooted(t *testing.T) {
 // TestDisksAfterAPowerCut checks that a host offers its flushed copies after a reboot, and boots a guest from them only
 // on request.
 func TestDisksAfterAPowerCut(t *testing.T) {
-	n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &managers{})
+	n := node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, &clustertest.Stub{})
 	b := New(n, nil)
 	s := session(t, b, 1, "a")
 	s.disks.Expect(1, 1)
@@ -151,7 +152,7 @@ func TestHasOverlay(t *testing.T) {
 // TestPrimaryIsToldOfAFullDisk checks that the refusal arrives although the primary keeps sending. The managers are not
 // told, because the replica is valid until the primary gives it up.
 func TestPrimaryIsToldOfAFullDisk(t *testing.T) {
-	m := &managers{}
+	m := &clustertest.Stub{}
 	s := session(t, New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.NewTextHandler(io.Discard, nil))}, m), nil), 1, "a")
 	defer s.disks.Close()
 	s.disks.Expect(1, 1)
@@ -176,8 +177,8 @@ func TestPrimaryIsToldOfAFullDisk(t *testing.T) {
 		must(t, sender.Disk(t.Context(), 2, []wire.DiskWrite{{Length: 1 << 20, Data: make([]byte, 1<<20)}}))
 	}
 	var refused *wire.RefusedError
-	if _, err := sender.WaitCommit(t.Context()); !errors.As(err, &refused) || !strings.Contains(refused.Text, "h2 has no space left") || len(m.told) > 0 {
-		t.Errorf("got the refusal %v and the commands %v, want a refusal for lack of space and no commands", err, m.told)
+	if _, err := sender.WaitCommit(t.Context()); !errors.As(err, &refused) || !strings.Contains(refused.Text, "h2 has no space left") || len(m.ProposedKinds()) > 0 {
+		t.Errorf("got the refusal %v and the commands %v, want a refusal for lack of space and no commands", err, m.ProposedKinds())
 	}
 }
 
@@ -225,7 +226,7 @@ func TestStaleReplicaHasTheLatestFirmwareState(t *testing.T) {
 }
 
 func TestOlderCopyIsBootedOnlyIfItWasOffered(t *testing.T) {
-	h := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, &managers{}), nil)
+	h := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), DiskDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, &clustertest.Stub{}), nil)
 	var newest *replica
 	for i, letter := range []string{"a", "b"} {
 		newest = session(t, h, uint64(1+2*i), letter)

@@ -9,12 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"libvirt.org/go/libvirt"
 
 	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -27,9 +27,9 @@ import (
 
 // site is the host h2 with libvirt's test driver, and its cluster. The guest g1 runs on h1.
 type site struct {
-	t     *testing.T
-	node  *node.Node
-	state core.State
+	*clustertest.Cluster
+	t    *testing.T
+	node *node.Node
 
 	onState func() // is called before the state is read; may be nil
 
@@ -40,13 +40,11 @@ type site struct {
 }
 
 func newSite(t *testing.T, diskDir string) *site {
-	s := &site{t: t, formerImage: filepath.Join(t.TempDir(), "g1.raw")}
-	p := core.Protection{Order: core.Order{Domain: "g1", UUID: uuid, Mode: core.Buffer, Disks: true}}
-	p.Owner = core.Owner{Primary: "h1", Phase: core.Solo, Generation: 4, DisksSince: 1}
-	s.state = core.State{Nodes: map[string]core.Node{}, Protections: map[string]core.Protection{"g1": p}}
-	for _, name := range []string{"h1", "h2", "h3"} {
-		s.state.Nodes[name] = core.Node{Name: name, ID: name, Addr: name, RunID: core.NewRunID(name)}
-	}
+	s := &site{Cluster: clustertest.New(t, "h1", "h2", "h3"), t: t, formerImage: filepath.Join(t.TempDir(), "g1.raw")}
+	s.Edit("g1", func(p *core.Protection) {
+		p.Order = core.Order{Domain: "g1", UUID: uuid, Mode: core.Buffer, Disks: true}
+		p.Owner = core.Owner{Primary: "h1", Phase: core.Solo, Generation: 4, DisksSince: 1}
+	})
 	s.node = node.New(node.Config{
 		Name: "h2", RunDir: t.TempDir(), DataDir: t.TempDir(), DiskDir: diskDir, Log: slog.New(slog.DiscardHandler),
 	}, s)
@@ -70,21 +68,15 @@ func (s *site) State() core.State {
 	if s.onState != nil {
 		s.onState()
 	}
-	return s.state
+	return s.Cluster.State()
 }
 
-func (s *site) Watch() (<-chan struct{}, func()) { return nil, func() {} }
-
-func (s *site) Propose(_ context.Context, c core.Command) error {
-	return core.Apply(&s.state, s.state.Index+1, c)
-}
-
-func (s *site) guest() core.Protection { return s.state.Protections["g1"] }
+func (s *site) guest() core.Protection { return s.Guest("g1") }
 
 func (s *site) apply(c core.Command) {
 	s.t.Helper()
-	c.Domain, c.Generation, c.Time = "g1", s.guest().Generation, time.Now()
-	check.Must(s.t, core.Apply(&s.state, s.state.Index+1, c))
+	c.Domain, c.Generation = "g1", s.guest().Generation
+	check.Must(s.t, s.Apply(c))
 }
 
 func (s *site) xml(memory int, path string) string {
@@ -219,7 +211,7 @@ func (s *site) cutPower(disk *volume.Volume) {
 	storage.BootID = func() string { return before() + "+" }
 	s.t.Cleanup(func() { storage.BootID = before })
 
-	check.Must(s.t, s.node.Disks().FinishPromotions(s.state))
+	check.Must(s.t, s.node.Disks().FinishPromotions(s.State()))
 	s.apply(core.Command{Kind: core.MarkLost, Stopped: true})
 }
 

@@ -112,9 +112,9 @@ func TestUncleanBootKeepsTheIntactDisks(t *testing.T) {
 	s.apply(core.Command{Kind: core.Synced})
 
 	intact := protocol.Copy{Domain: "g1", UUID: uuid, DirGeneration: 2, DiskCopy: core.DiskCopy{
-		Host: "h1", Role: core.RolePrimary, State: core.CopyOutdated, Diverged: s.state.CopyDiverged("g1", uuid, "h1", 2),
+		Host: "h1", Role: core.RolePrimary, State: core.CopyOutdated, Diverged: s.State().CopyDiverged("g1", uuid, "h1", 2),
 	}}
-	if stay := protocol.DisksStay(intact, s.state); stay != protocol.Always || s.guest().HasUnflushedDisks() {
+	if stay := protocol.DisksStay(intact, s.State()); stay != protocol.Always || s.guest().HasUnflushedDisks() {
 		t.Errorf("got the intact disks kept for %v, and %+v; want them kept for good", stay, s.guest().Unflushed)
 	}
 }
@@ -165,7 +165,7 @@ func TestUncleanCopyOfAnEarlierReleaseNeedsAChoice(t *testing.T) {
 			check.Must(t, storage.Promote(filepath.Dir(s.replica.Path(0))))
 			s.apply(core.Command{Kind: core.Restored})
 			if s.cutPower(disk); described {
-				s.state.Events = nil
+				s.EditState(func(state *core.State) { state.Events = nil })
 			}
 
 			if s.start() == nil {

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,6 +33,31 @@ func TestCommandsTakeTheLeadersSteps(t *testing.T) {
 	old := core.Command{Kind: core.RegisterNode, Node: &core.Node{Name: "h1", ID: "h1", Addr: "h1", RunID: "old"}}
 	if err := c.Propose(t.Context(), old); !errors.Is(err, core.ErrOlderHost) {
 		t.Errorf("got %v, want a refusal because h1 is below MinLevel", err)
+	}
+}
+
+func TestLogEntryIsNotRewritten(t *testing.T) {
+	c := protected(t)
+	c.ClearProposed()
+	err := c.Apply(core.Command{Kind: core.FailOver, Domain: "g1", Generation: 1})
+	if p := c.Guest("g1"); err != nil || p.Primary != "h2" || p.Provisional || p.Since.IsZero() || c.Proposed() != nil {
+		t.Errorf("got %v, %+v and the proposals %v, want only a final failover, with its time", err, p, c.ProposedKinds())
+	}
+}
+
+func TestStubRecordsAndFailsInTurn(t *testing.T) {
+	calls, kinds := 0, []core.Kind{core.Synced, core.Move, core.GoSolo, core.Start}
+	s := &Stub{OnPropose: func(core.Command) { calls++ }}
+	for i, want := range []error{nil, core.ErrWrongPhase, core.ErrBadCommand, core.ErrBadCommand} {
+		if err := s.Propose(t.Context(), core.Command{Kind: kinds[i]}); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", kinds[i], err, want)
+		}
+		if i == 0 {
+			s.Fail(core.ErrWrongPhase, core.ErrBadCommand)
+		}
+	}
+	if got := s.ProposedKinds(); !slices.Equal(got, kinds) || calls != len(kinds) {
+		t.Errorf("got %v and %d calls, want %v and a call for each", got, calls, kinds)
 	}
 }
 

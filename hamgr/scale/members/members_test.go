@@ -7,6 +7,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -29,18 +30,11 @@ func (b *button) StartPrepared(context.Context, string, func(virt.Info) error) e
 func (b *button) Shutdown(context.Context, string) error       { b.pressed++; return nil }
 func (b *button) AnnounceItself(context.Context, string) error { return nil }
 
-// agreeing is a cluster that accepts every proposal.
-type agreeing struct{}
-
-func (agreeing) State() core.State                           { return core.State{} }
-func (agreeing) Watch() (<-chan struct{}, func())            { return nil, func() {} }
-func (agreeing) Propose(context.Context, core.Command) error { return nil }
-
 // TestShutDownTwice checks that a restarted guest is asked to shut down immediately, and that a slow guest is not asked
 // every second.
 func TestShutDownTwice(t *testing.T) {
 	b := &button{info: virt.Info{Name: "fw2", UUID: "2"}}
-	m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, agreeing{}))
+	m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, &clustertest.Stub{}))
 	m.guests = b
 	g := group()
 	x := &member{attachedFor: groupFingerprint(g)}
@@ -74,7 +68,7 @@ func TestRunsElsewhere(t *testing.T) {
 		m := New(node.New(node.Config{Name: "h2", RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
 			Host: func(n core.Node) hosts.Host {
 				return hoststest.Local(other{runs: moved && n.Name == "h3"})
-			}}, agreeing{}))
+			}}, &clustertest.Stub{}))
 		m.guests = b
 		g := group()
 		g.Members[1].Phase = core.MemberStarting

@@ -27,6 +27,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/apiv1/finding"
 	"github.com/hamgr/hamgr/hamgr/cluster"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/hamgr/hosts/hoststest"
@@ -178,27 +179,23 @@ func TestEmptyModeAndLossPolicyChangeNothing(t *testing.T) {
 	}
 }
 
-// leader is the real API of h1, with the state machine behind a mutex instead of Raft.
+// leader is the real API of h1, without Raft.
 type leader struct {
 	api.Cluster // nil: the tests use only the methods below
 	api.Network
 
-	t      *testing.T
-	url    string
-	wasOff bool
+	t        *testing.T
+	url      string
+	wasOff   bool
+	managers *clustertest.Cluster
 
 	mu      sync.Mutex
-	state   core.State
 	request apiv1.ProtectRequest // the last one
 }
 
 func newLeader(t *testing.T, wasOff bool) *leader {
-	n := &leader{t: t, wasOff: wasOff}
-	for i, name := range []string{"h1", "h2"} {
-		node := core.Node{Name: name, ID: name, Addr: fmt.Sprint("127.0.0.", i+1), RunID: core.NewRunID(name)}
-		check.Must(t, n.Propose(t.Context(), core.Command{Kind: core.RegisterNode, Node: &node}))
-	}
-	n.state.Managers = map[string]string{"h1": ""}
+	n := &leader{t: t, wasOff: wasOff, managers: clustertest.New(t, "h1", "h2")}
+	n.managers.EditState(func(s *core.State) { s.Managers = map[string]string{"h1": ""} })
 	handler := (&api.Server{
 		Node: "h1", Cluster: n, Network: n, Host: hoststest.With(hosts.Failing(nil), willingHost{}),
 		Candidates: cluster.NewCandidates(willingCandidates{}),
@@ -243,25 +240,15 @@ func (n *leader) export() string {
 }
 
 func (n *leader) forget(guest string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.state.Protections = maps.Clone(n.state.Protections)
-	delete(n.state.Protections, guest)
-	n.state.Index++
-}
-
-func (n *leader) Propose(_ context.Context, c core.Command) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	c.Time = time.Now()
-	return core.Apply(&n.state, n.state.Index+1, c)
+	n.managers.EditState(func(s *core.State) {
+		delete(s.Protections, guest)
+		delete(s.Definitions, guest)
+		s.Index++
+	})
 }
 
 func (n *leader) State() core.State {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	s := n.state
-	s.Protections = maps.Clone(s.Protections)
+	s := n.managers.State().Clone()
 	for name, p := range s.Protections {
 		p.WasOff = n.wasOff
 		// The hosts finish their work immediately.
@@ -271,10 +258,14 @@ func (n *leader) State() core.State {
 	return s
 }
 
+func (n *leader) Propose(ctx context.Context, c core.Command) error {
+	return n.managers.Propose(ctx, c)
+}
+
+func (n *leader) Watch() (<-chan struct{}, func())                { return n.managers.Watch() }
 func (n *leader) LatestState(context.Context) (core.State, error) { return n.State(), nil }
 func (n *leader) IsLeader() bool                                  { return true }
 func (n *leader) Leader() (name, addr string)                     { return "h1", "" }
-func (n *leader) Watch() (<-chan struct{}, func())                { return nil, func() {} }
 func (n *leader) Faults() []core.Unfit                            { return nil }
 
 // riskyGuest has no agent.

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/qmp"
@@ -173,7 +174,7 @@ func TestOffImagesOfADeviceAreCompared(t *testing.T) {
 
 // sendToPeer calls SendOff for a guest without disks. peer plays the other host.
 func sendToPeer(t *testing.T, peer func(*wire.Receiver), unchanged func(*wire.Sender) error) (cause, err error) {
-	n := node.New(node.Config{RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, emptyCluster{})
+	n := node.New(node.Config{RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, &clustertest.Stub{})
 	ctx, abort := context.WithCancelCause(t.Context())
 	defer abort(nil)
 	here, there := net.Pipe()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -34,21 +35,17 @@ const homeUUID = "699f9ef2-133d-48f6-abb1-be1f57c88a07"
 // home is the host h1, which has the image of a guest that runs on h2. It is also the guest's cluster.
 type home struct {
 	*Tracker
-	node.Cluster
+	clustertest.Stub
 	t       *testing.T
-	state   core.State
 	guest   core.Protection
 	path    string
 	logged  strings.Builder
 	silence error // of h2
-
-	proposed []core.Kind
-	verdict  error // of each command
 }
 
 func (h *home) State() core.State {
-	h.state.Protections = map[string]core.Protection{"homed": h.guest}
-	return h.state
+	h.Current.Protections = map[string]core.Protection{"homed": h.guest}
+	return h.Current
 }
 
 func homeXML(path, format string) string {
@@ -58,7 +55,8 @@ func homeXML(path, format string) string {
 }
 
 func newHome(t *testing.T) *home {
-	h := &home{t: t, path: t.TempDir() + "/homed.raw", state: core.State{Nodes: map[string]core.Node{}}}
+	h := &home{t: t, path: t.TempDir() + "/homed.raw"}
+	h.Current.Nodes = map[string]core.Node{}
 	h.guest.Domain, h.guest.UUID, h.guest.Primary, h.guest.Phase = "homed", homeUUID, "h2", core.Solo
 	n := node.New(node.Config{Name: "h1", RunDir: t.TempDir(), DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, h)
 	n.HasReplica = func(string) bool { return false }
@@ -120,7 +118,7 @@ func TestWhenAGuestThatHasReturnedIsMerged(t *testing.T) {
 		}, false, "not on top of its own images"},
 		"it has no overlay":         {func(_ *home, i *virt.Info) { i.Domain.Devices.Disks = nil }, false, ""},
 		"its overlay is missing":    {func(_ *home, i *virt.Info) { check.Must(t, os.Remove(image.FilesByTarget(i.Domain)["vda"])) }, false, "no such file"},
-		"its host is being emptied": {func(h *home, _ *virt.Info) { h.state.Nodes["h1"] = core.Node{Leaving: true} }, false, ""},
+		"its host is being emptied": {func(h *home, _ *virt.Info) { h.Current.Nodes["h1"] = core.Node{Leaving: true} }, false, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHome(t)
@@ -198,11 +196,6 @@ func TestHowLongAReplicaWaitsForAMerge(t *testing.T) {
 	}
 }
 
-func (h *home) Propose(_ context.Context, c core.Command) error {
-	h.proposed = append(h.proposed, c.Kind)
-	return h.verdict
-}
-
 func (h *home) setBackupStats(stats map[string]apiv1.Stats) {
 	h.node.Host = func(core.Node) hosts.Host { return hosts.Host{Stats: func() map[string]apiv1.Stats { return stats }} }
 }
@@ -210,7 +203,7 @@ func (h *home) setBackupStats(stats map[string]apiv1.Stats) {
 // protectOnOverlay is comeBack for a guest that has had its short attempt, and is now protected by h3.
 func (h *home) protectOnOverlay() virt.Info {
 	h.comeBack()
-	h.proposed = nil // The host has reported its image.
+	h.ClearProposed() // The host has reported its image.
 	info, err := h.node.Libvirt.Inspect(h.t.Context(), "homed")
 	check.Must(h.t, err)
 	h.merges.short, h.merges.long = info.PID, -1 // libvirt's test driver has no PIDs.
@@ -225,7 +218,7 @@ func (h *home) beginLateMerge() bool {
 }
 
 func TestReplicaIsGivenUpForOneMergeThatFits(t *testing.T) {
-	backupIs := func(n core.Node) func(*home) { return func(h *home) { h.state.Nodes["h3"] = n } }
+	backupIs := func(n core.Node) func(*home) { return func(h *home) { h.Current.Nodes["h3"] = n } }
 	backupSays := func(stats map[string]apiv1.Stats) func(*home) { return func(h *home) { h.setBackupStats(stats) } }
 	for name, change := range map[string]func(*home){
 		"":                           func(*home) {},
@@ -264,11 +257,11 @@ func TestReplicaIsGivenUpForOneMergeThatFits(t *testing.T) {
 				}
 			}
 			if name == "" {
-				if !slices.Equal(h.proposed, []core.Kind{core.GoSolo}) || len(*limits) != 1 || (*limits)[0] <= shortMergeLimit {
-					t.Errorf("got the commands %v and merges with the limits %v, want one long merge", h.proposed, *limits)
+				if !slices.Equal(h.ProposedKinds(), []core.Kind{core.GoSolo}) || len(*limits) != 1 || (*limits)[0] <= shortMergeLimit {
+					t.Errorf("got the commands %v and merges with the limits %v, want one long merge", h.ProposedKinds(), *limits)
 				}
-			} else if len(h.proposed) > 0 {
-				t.Errorf("got the commands %v, want the guest to keep its replica", h.proposed)
+			} else if len(h.ProposedKinds()) > 0 {
+				t.Errorf("got the commands %v, want the guest to keep its replica", h.ProposedKinds())
 			}
 		})
 	}
@@ -279,7 +272,8 @@ func TestLateMergeFollowsAFailedShortOneUnlessTheManagersRefuse(t *testing.T) {
 		t.Run(fmt.Sprint(verdict), func(t *testing.T) {
 			h, limits := newHome(t), failMerges(t, 0)
 			info := h.protectOnOverlay()
-			h.merges.short, h.verdict = -1, verdict
+			h.merges.short = -1
+			h.Fail(verdict)
 			h.ReturnToOwnImages(t.Context(), h.guest, info)
 			began := h.beginLateMerge()
 			if began { // The replica has been given up, so a later estimate does not count.
@@ -341,9 +335,9 @@ func TestMergeWaitsForTheArrivalButNotOnAFailingHost(t *testing.T) {
 		after  time.Duration
 	}{
 		"it has arrived":      {func(*home) {}, true, 0},
-		"its host is failing": {func(h *home) { h.state.Nodes["h2"] = core.Node{Failing: true} }, false, 0},
+		"its host is failing": {func(h *home) { h.Current.Nodes["h2"] = core.Node{Failing: true} }, false, 0},
 		"its disk has failed": {func(h *home) {
-			h.state.Parts = map[string][]core.PartRecord{"h2": {{Part: core.Part{
+			h.Current.Parts = map[string][]core.PartRecord{"h2": {{Part: core.Part{
 				Kind: core.StoragePart, Name: "/ssd", Health: core.HealthFailed, Guests: []string{"homed"},
 			}}}}
 		}, false, 0},

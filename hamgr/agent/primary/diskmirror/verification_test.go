@@ -16,6 +16,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/storageid"
@@ -23,10 +24,6 @@ import (
 	"github.com/hamgr/hamgr/qmp/qmptest"
 	"github.com/hamgr/hamgr/test/check"
 )
-
-type emptyCluster struct{ node.Cluster }
-
-func (emptyCluster) State() core.State { return core.State{} }
 
 func TestVerificationDoesNotStartWhileAnImageIsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -39,7 +36,7 @@ func TestVerificationDoesNotStartWhileAnImageIsStalled(t *testing.T) {
 			},
 		}
 		v := &Verifier{lifetime: t.Context(), node: &node.Node{}}
-		v.node.Cluster, v.node.Host = emptyCluster{}, func(core.Node) hosts.Host { return backup }
+		v.node.Cluster, v.node.Host = &clustertest.Stub{}, func(core.Node) hosts.Host { return backup }
 
 		if err := v.compare(t.Context(), &verification{mirror: m}); !errors.Is(err, storageid.ErrStalled) {
 			t.Errorf("got %v, want %v", err, storageid.ErrStalled)
@@ -52,7 +49,7 @@ func TestVerificationDoesNotStartWhileAnImageIsStalled(t *testing.T) {
 
 func TestAutomaticVerificationsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, ended := &node.Node{Cluster: emptyCluster{}}, make(chan struct{})
+		n, ended := &node.Node{Cluster: &clustertest.Stub{}}, make(chan struct{})
 		n.Host = func(core.Node) hosts.Host {
 			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
 				select {
@@ -108,7 +105,7 @@ func TestReplicaWithUnrepairedDifferencesIsGivenUp(t *testing.T) {
 		{1, 0, errVerifyStalled, false}, {1, 0, errVerifyInterrupted, false}, {1, 0, errVerifyStopped, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n, givenUp := &node.Node{Cluster: emptyCluster{}}, false
+			n, givenUp := &node.Node{Cluster: &clustertest.Stub{}}, false
 			n.Host = func(core.Node) hosts.Host {
 				return hosts.Host{ReplicaChecksums: func(_ context.Context, _ string, q apiv1.ChecksumRequest) (apiv1.Octets, error) {
 					givenUp = givenUp || q.Damaged
@@ -129,9 +126,7 @@ func TestReplicaWithUnrepairedDifferencesIsGivenUp(t *testing.T) {
 				v.run(ctx, &verification{job, p, &Mirror{ctx: ctx, exporting: new(sync.Mutex)}, 0})
 				return nil
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			check.Must(t, err)
 			<-job.Done()
 			v.runs.Close()
 			if givenUp != c.givenUp {
@@ -146,7 +141,7 @@ func TestOnlyAnAnswerShowsThatBlocksCannotBeSaved(t *testing.T) {
 		&apiv1.Error{Message: "the disk is full"}: true, context.DeadlineExceeded: false,
 		&apiv1.Error{Message: "the connection was reset", NoResponse: true}: false,
 	} {
-		n := &node.Node{Cluster: emptyCluster{}}
+		n := &node.Node{Cluster: &clustertest.Stub{}}
 		n.Host = func(core.Node) hosts.Host {
 			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
 				return nil, cause
@@ -161,7 +156,7 @@ func TestOnlyAnAnswerShowsThatBlocksCannotBeSaved(t *testing.T) {
 
 // verifierWithAnswer returns a verifier whose backup host answers each request with err.
 func verifierWithAnswer(t *testing.T, err error) *Verifier {
-	n := &node.Node{Cluster: emptyCluster{}}
+	n := &node.Node{Cluster: &clustertest.Stub{}}
 	n.Host = func(core.Node) hosts.Host {
 		return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
 			return nil, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
@@ -51,7 +52,7 @@ func TestBackupHostsAnswersAreChecked(t *testing.T) {
 		"a position": {sparse.Encode(9), nil, nil, 9},
 		"an error":   {sum[:], syscall.EIO, nil, 5},
 	} {
-		d := verifiedDisk{node: &node.Node{Cluster: emptyCluster{}, Host: func(core.Node) hosts.Host {
+		d := verifiedDisk{node: &node.Node{Cluster: &clustertest.Stub{}, Host: func(core.Node) hosts.Host {
 			return hosts.Host{ReplicaChecksums: func(context.Context, string, apiv1.ChecksumRequest) (apiv1.Octets, error) {
 				return c.answer, c.err
 			}}

@@ -85,22 +85,12 @@ func TestNetworksAreReportedOnlyWhenNeeded(t *testing.T) {
 			check.Must(t, cluster.Propose(t.Context(), core.Command{Kind: core.RegisterNode, Node: &old}))
 		}
 		f.define(t, "")
-		counted := &countingCluster{Cluster: cluster}
+		counted := &clustertest.Stub{Current: cluster.State()}
 		f.link.node.Cluster = counted
-		if (&riskWatch{link: f.link, problem: &cause{}}).update(); counted.proposals > 0 {
-			t.Errorf("upgraded: %t: got %d reports, want none", upgraded, counted.proposals)
+		if (&riskWatch{link: f.link, problem: &cause{}}).update(); len(counted.Proposed()) > 0 {
+			t.Errorf("upgraded: %t: got %d reports, want none", upgraded, len(counted.Proposed()))
 		}
 	}
-}
-
-type countingCluster struct {
-	*clustertest.Cluster
-	proposals int
-}
-
-func (c *countingCluster) Propose(context.Context, core.Command) error {
-	c.proposals++
-	return nil
 }
 
 func TestLocalNetworkDoesNotPreventASession(t *testing.T) {
@@ -224,12 +214,12 @@ func TestRecordOfNetworksChangesOnlyWithTheDefinition(t *testing.T) {
 func TestGuestThatIsNoLongerProtectedHasNoRisk(t *testing.T) {
 	f := newFixture(t, core.Buffer)
 	f.useTestDriver(t)
-	counted := &countingCluster{Cluster: clustertest.New(t, "h1", "h2")}
+	counted := &clustertest.Stub{Current: clustertest.New(t, "h1", "h2").State()}
 	f.link.node.Cluster = counted
 	f.define(t, onNetwork("default"))
 	w := riskWatch{link: f.link, problem: &cause{}}
-	if w.update(); w.problem.get() != "" || counted.proposals > 0 {
-		t.Errorf("got %q and %d reports, want none", w.problem.get(), counted.proposals)
+	if w.update(); w.problem.get() != "" || len(counted.Proposed()) > 0 {
+		t.Errorf("got %q and %d reports, want none", w.problem.get(), len(counted.Proposed()))
 	}
 }
 

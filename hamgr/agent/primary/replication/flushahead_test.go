@@ -210,7 +210,7 @@ func TestGuestIsNotRebootedOntoASlowDisk(t *testing.T) {
 	for flush, want := range map[time.Duration]bool{protocol.SlowestFlushBeforeBoot: true, 25 * time.Second: false} {
 		synctest.Test(t, func(t *testing.T) {
 			w, m, reports := moveTo(t, &slowBackup{flushes: []time.Duration{flush}}, time.Hour), newMove(), &reportLog{}
-			w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: core.Remarks{Moving: true}}}
+			w.cluster, w.node.Cluster = reports, clusterWith(core.Remarks{Moving: true})
 			check.Must(t, w.prepareMove(m))
 			w.afterMigrationFailed(m, needsRebootError{"it has a device"})
 			cause := reports.commands[0].Cause // The fixture has no QEMU, so a shutdown fails too.

@@ -15,8 +15,8 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/internal/wait"
 	"github.com/hamgr/hamgr/qmp"
@@ -24,14 +24,9 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-// guestState is a cluster state with one guest.
-type guestState struct {
-	node.Cluster
-	guest core.Protection
-}
-
-func (s guestState) State() core.State {
-	return core.State{Protections: map[string]core.Protection{"g1": s.guest}}
+// clusterWith returns a cluster whose only guest has these remarks.
+func clusterWith(r core.Remarks) *clustertest.Stub {
+	return &clustertest.Stub{Current: core.State{Protections: map[string]core.Protection{"g1": {Remarks: r}}}}
 }
 
 // reportLog records whole commands.
@@ -62,7 +57,7 @@ func TestGuestIsRebootedOnlyWithConsent(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, reports, m := newFixture(t, core.ModeRestart).writes, &reportLog{}, newMove()
-			w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: c.guest}}
+			w.cluster, w.node.Cluster = reports, clusterWith(c.guest)
 			if c.withdrawn {
 				close(m.withdrawn)
 			}
@@ -176,7 +171,7 @@ func TestEachRequestStartsOneAttemptToMove(t *testing.T) {
 	f, reports := newFixture(t, core.ModeRestart), &reportLog{}
 	f.useTestDriver(t)
 	w := f.writes
-	w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: core.Remarks{Moving: true}}}
+	w.cluster, w.node.Cluster = reports, clusterWith(core.Remarks{Moving: true})
 	w.info.Name, w.info.Domain = "g1", &libvirtxml.Domain{}
 	w.changes.served.Store(math.MaxUint64) // The backup host has all changes.
 
@@ -218,7 +213,7 @@ func TestFailedShutdownIsNotReportedAfterTheMoveHasEnded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, reports, m := newFixture(t, core.ModeRestart).writes, &reportLog{}, newMove()
-			w.cluster, w.node.Cluster = reports, guestState{guest: core.Protection{Remarks: core.Remarks{Moving: true}}}
+			w.cluster, w.node.Cluster = reports, clusterWith(core.Remarks{Moving: true})
 			atShutdown := sync.OnceFunc(func() { end(w, m) }) // The first log entry announces the shutdown.
 			w.log = slog.New(slog.NewTextHandler(onWrite(atShutdown), nil))
 

@@ -351,23 +351,16 @@ func TestCommitsAreMeasuredDuringASeed(t *testing.T) {
 }
 
 func TestKnownStateIsNotReportedAgain(t *testing.T) {
-	managers := &countingManagers{}
+	managers := &clustertest.Stub{}
 	s, j := &Sender{node: node.New(node.Config{RunDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)},
 		managers)}, new(job)
 	s.job.Store(j)
 	j.state.Store(&core.SeedState{Ready: true})
 	s.report(t.Context(), core.SeedState{Host: "h3", Ready: true})
-	if s.report(t.Context(), core.SeedState{Host: "h3"}); managers.proposals != 1 {
-		t.Errorf("got %d proposals, want 1", managers.proposals)
+	if s.report(t.Context(), core.SeedState{Host: "h3"}); len(managers.Proposed()) != 1 {
+		t.Errorf("got %d proposals, want 1", len(managers.Proposed()))
 	}
 }
-
-type countingManagers struct {
-	site
-	proposals int
-}
-
-func (m *countingManagers) Propose(context.Context, core.Command) error { m.proposals++; return nil }
 
 func TestFailedStorageIsNotSeeded(t *testing.T) {
 	s := newSite(t, t.TempDir())
