@@ -23,7 +23,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/transport"
 )
 
-// Counts is the work that a site has done. Checks and Snapshots leave out a host that has failed.
+// Counts is the work that a site has done. A host that has failed keeps its last counts.
 type Counts struct {
 	Requests    int64 // of commands to their hosts
 	Refusals    int64 // those that failed
@@ -36,14 +36,14 @@ type Counts struct {
 func (s *Site) Counts(ctx context.Context) (Counts, error) {
 	c := Counts{Requests: s.requests.Load(), Refusals: s.refusals.Load()}
 	for host := range s.processes {
-		if host == s.failed {
-			continue
+		if host != s.failed {
+			sum, err := s.summary(ctx, host)
+			if err != nil {
+				return c, err
+			}
+			s.counted[host] = sum
 		}
-		sum, err := s.summary(ctx, host)
-		if err != nil {
-			return c, err
-		}
-		c.Checks, c.Snapshots = c.Checks+sum.Checks, c.Snapshots+sum.Snapshots
+		c.Checks, c.Snapshots = c.Checks+s.counted[host].Checks, c.Snapshots+s.counted[host].Snapshots
 	}
 
 	process, err := procfs.NewProc(s.processes[Host(0)].Process.Pid)

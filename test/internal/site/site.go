@@ -76,6 +76,7 @@ type Site struct {
 	namespace netns.NsHandle
 	processes map[string]*exec.Cmd // by host
 	failed    string               // the host whose process is stopped
+	counted   map[string]summary   // by host, from the last call of Counts
 	servers   []*http.Server
 
 	requests, refusals atomic.Int64
@@ -86,7 +87,7 @@ type Site struct {
 
 // Start starts a site, and returns when all guests are protected and nothing changes. The caller must close it.
 func Start(ctx context.Context, o Options) (*Site, error) {
-	s := &Site{Options: o, namespace: netns.None(), processes: map[string]*exec.Cmd{}}
+	s := &Site{Options: o, namespace: netns.None(), processes: map[string]*exec.Cmd{}, counted: map[string]summary{}}
 	if err := s.start(ctx); err != nil {
 		s.Close()
 		return nil, fmt.Errorf("start a site of %v, with logs in %s: %w", o.Size, o.Out, err)
