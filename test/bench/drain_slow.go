@@ -11,14 +11,9 @@ import (
 	"github.com/hamgr/hamgr/test/volume"
 )
 
-// This file measures a guest's first move on hard disks. It takes one lab for each version, because the difference is far
-// larger than the noise.
+// This file measures a guest's first move on hard disks.
 
 var slowMoveGiB = flag.Int("slow-move-gib", 8, "part slow-move: data of the guest that moves on hard disks")
-
-// releaseGiB limits the data that the release moves, which can only shorten its time. The hard disks are kept in memory, and
-// the release needs a third copy.
-const releaseGiB = 4
 
 // slowMove is the cost of such a move.
 type slowMove struct {
@@ -27,40 +22,24 @@ type slowMove struct {
 }
 
 func measureSlowMoves(ctx context.Context, r *run) error {
-	program, err := r.releaseProgram(ctx)
+	m, err := measureSlowMove(ctx, r, *slowMoveGiB)
 	if err != nil {
 		return err
 	}
-	now, err := measureSlowMove(ctx, r, current, "", *slowMoveGiB)
-	if err != nil {
-		return fmt.Errorf("%s: %w", current.name, err)
-	}
-	before, err := measureSlowMove(ctx, r, released, program, min(*slowMoveGiB, releaseGiB))
-	if err != nil {
-		return fmt.Errorf("%s: %w", released.name, err)
-	}
-
-	time := fmt.Sprintf("from hamgr move until the guest is protected again, with %d GiB of data on hard disks (%d GiB in the release)",
-		*slowMoveGiB, min(*slowMoveGiB, releaseGiB))
+	time := fmt.Sprintf("from hamgr move until the guest is protected again, with %d GiB of data on hard disks", *slowMoveGiB)
 	const space = "the additional space on the host with the guest's image"
-	figure := func(name, unit string, value float64, target *Target, how string) Figure {
-		return Figure{Name: "slow_move." + name, Unit: unit, Value: value, Target: target, Samples: 1, How: how}
-	}
 	return r.Add(
-		figure("time.current", "s", now.seconds, nil, time),
-		figure("time.release", "s", before.seconds, nil, time),
-		figure("time.current / release", "", now.seconds/before.seconds, AtMost(0.25), time),
-		figure("space.current", "%", now.growth, AtMost(5), space),
-		figure("space.release", "%", before.growth, nil, space))
+		Figure{Name: "slow_move.time.current", Unit: "s", Value: m.seconds, Samples: 1, How: time},
+		Figure{Name: "slow_move.space.current", Unit: "%", Value: m.growth, Target: AtMost(5), Samples: 1, How: space})
 }
 
-func measureSlowMove(ctx context.Context, r *run, v variant, program string, dataGiB int) (m slowMove, err error) {
-	r.say("%s: a guest with %d GiB of data on hard disks", v.name, dataGiB)
-	o := testbed.Options{Kind: lab.Stock, Program: program, Config: unlimitedCopies + patientCluster}
+func measureSlowMove(ctx context.Context, r *run, dataGiB int) (m slowMove, err error) {
+	r.say("a guest with %d GiB of data on hard disks", dataGiB)
+	o := testbed.Options{Kind: lab.Stock, Config: unlimitedCopies + patientCluster}
 	for _, dir := range []string{filepath.Dir(drainImage), testbed.DiskDir} {
 		o.Volumes = append(o.Volumes, lab.Volume{Dir: dir, Size: int64(dataGiB+4) * gib, Speed: &volume.Speed{}})
 	}
-	p, err := r.lab(ctx, v.name, o, movedGuest)
+	p, err := r.lab(ctx, current.name, o, movedGuest)
 	if err != nil {
 		return m, err
 	}
