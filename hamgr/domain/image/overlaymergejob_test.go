@@ -101,7 +101,7 @@ func (q *mergingQEMU) answer(command, overlay string) (any, error) {
 			{"node-name": "filter", "parent": {"node-name": "top"}}]`), nil
 	case "query-block-jobs":
 		if q.running {
-			return json.RawMessage(`[{"device": "commit-vda-top", "status": "ready"}]`), nil
+			return json.RawMessage(`[{"device": "commit-vda-top", "status": "ready", "ready": true}]`), nil
 		}
 		return []any{}, nil
 	case "query-block-exports":
