@@ -43,27 +43,6 @@ func TestWholeTextOfActions(t *testing.T) {
 	}
 }
 
-func TestDrainIsOfferedUnlessNothingCanLeave(t *testing.T) {
-	type edits = []statusEdit
-	noThird := hostIn(3, "silent")
-	for name, c := range map[string]struct {
-		edits
-		host int
-		want bool
-	}{
-		"its host":                    {edits{noThird}, 1, false},
-		"its backup host":             {edits{noThird}, 2, false},
-		"the replica of one off":      {edits{noThird, upgraded, inPhase(core.Off), completeReplica}, 2, false},
-		"a host without guests":       {edits{inPhase(core.Solo), hostIn(2, "silent"), hostIn(1, "silent")}, 3, true},
-		"a host beside a stuck guest": {edits{hostDrained(1), hostDrained(2), func(s *Status) { s.Protections = nil }}, 3, true},
-		"a host that is down":         {edits{noThird, hostIn(1, "silent")}, 1, true},
-	} {
-		if a := assessedAfter(c.edits...).Nodes[c.host-1].Actions.Drain; a.Possible != c.want {
-			t.Errorf("%s: got %+v, want possible = %t", name, a, c.want)
-		}
-	}
-}
-
 func TestRulesGetOnlyThePartsThatCanMatter(t *testing.T) {
 	s := Status{Nodes: []NodeStatus{{Node: core.Node{Name: "h1"}}}, Parts: map[string][]core.PartRecord{"h1": {
 		{Part: core.Part{Name: "healthy", Kind: core.StoragePart, Health: core.HealthOK}},

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/core"
-	"github.com/hamgr/hamgr/internal/shell"
 )
 
 // Action says whether a request can work now. It may still fail for what only a host can tell.
@@ -42,14 +41,13 @@ type HostActions struct {
 // no progress.
 type offerer struct {
 	Rules
-	status    *Status
 	nodes     map[string]NodeStatus
 	available []string // the hosts that can take guests and replicas
 	blocked   error    // why no action is possible
 }
 
 func (s *Status) newOfferer() *offerer {
-	o := &offerer{status: s, nodes: map[string]NodeStatus{}}
+	o := &offerer{nodes: map[string]NodeStatus{}}
 	o.State = core.State{Nodes: map[string]core.Node{}, Parts: map[string][]core.PartRecord{}}
 	for _, n := range s.Nodes {
 		o.nodes[n.Name], o.State.Nodes[n.Name] = n, n.Node
@@ -191,7 +189,7 @@ func (o *offerer) forHost(n NodeStatus) (a HostActions) {
 	case n.Drained || n.Leaving:
 		a.Undrain = o.offer(Action{Warning: n.Unavailable()})
 	case !n.Witness:
-		a.Drain = o.offer(Action{}, o.checkDrain(n.Name))
+		a.Drain = o.offer(Action{}) // Only its plan tells what can leave.
 	}
 	if n.Witness {
 		return a
@@ -204,26 +202,6 @@ func (o *offerer) forHost(n NodeStatus) (a HostActions) {
 	}
 	a.Protect = o.offer(Action{Hosts: others}, o.checkUp(n.Name), alone)
 	return a
-}
-
-// checkDrain refuses a drain that could move nothing, because too few hosts are available. Draining a host that is down
-// only says that this is on purpose.
-func (o *offerer) checkDrain(host string) error {
-	const alwaysEnough = 3 // a guest's two hosts, and one for its next replica
-	if len(o.available) >= alwaysEnough || !slices.Contains(o.available, host) {
-		return nil
-	}
-	var guests []core.Protection
-	for i := range o.status.Protections {
-		if p := &o.status.Protections[i]; p.Primary == host || p.Backup == host || p.Spare.Node == host {
-			guests = append(guests, p.Protection)
-		}
-	}
-	if !o.State.DrainIsStuck(host, guests, o.available) {
-		return nil
-	}
-	return Failure(CodeConflict, "bring another host into service, or see hamgr drain --dry-run "+shell.Arg(host),
-		"nothing can leave %s, because no other host is available for a new replica", host)
 }
 
 // Unavailable says why a host takes no guests even if it is not drained, or returns "".

@@ -352,3 +352,24 @@ func TestPlanSaysWhatAGuestWaitsFor(t *testing.T) {
 		}
 	}
 }
+
+func TestWhyNotDrained(t *testing.T) {
+	const noHost = "g1 would have no replica, because h3 is unsuitable: no space"
+	suspended := editG1(func(p *Protection) { p.Suspended = true })
+	for name, c := range map[string]struct {
+		edits []edit
+		want  string
+	}{
+		"a third host is suitable":  {nil, ""},
+		"it is unsuitable":          {[]edit{withUnfitH3}, noHost},
+		"suspended":                 {[]edit{suspended}, ""},
+		"suspended, without a host": {[]edit{suspended, withUnfitH3}, noHost},
+		"it has no replica to lose": {[]edit{otherGuest("g1", "h1", "h2", Syncing), withUnfitH3}, ""},
+	} {
+		for _, host := range []string{"h1", "h2"} {
+			s := situationAfter(t, c.edits...)
+			wantEqual(t, name+": a drain of "+host, WhyNotDrained(s.State, s.View, host), c.want)
+			wantEqual(t, name+": the state was changed", s.Nodes[host].Drained || len(s.Reports) > 0, false)
+		}
+	}
+}

@@ -61,10 +61,10 @@ func cannotDrainTheLastHosts(_ *testing.T, open opener) {
 	c.fail("h1")
 	c.must(core.Command{Kind: core.Drain, Node: &core.Node{Name: "h2"}})
 	x := open(c, desk, "#host/h3")
-	x.untilDisabled("drain")
-	x.untilText("#why-drain", "h3")
+	x.click("#drain")
+	x.untilText("dialog .progress", "Nothing can leave h3 now. web1 stays on h3")
 
-	// Here only the plan shows that the guest cannot leave. hamgr drain would also begin, and wait for free memory.
+	// hamgr drain would also begin, and wait for free memory.
 	c = newCluster(3)
 	c.protect("web1", "h3", "h1")
 	c.fail("h1").free = map[string]uint64{"h2": 0, "h3": 0}
