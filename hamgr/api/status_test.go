@@ -300,7 +300,8 @@ func TestExplain(t *testing.T) {
 	}
 	var hosts []core.HostDeath
 	if err := w.client("h3").Do(t.Context(), http.MethodGet, "/v1/if-dead", nil, &hosts); err != nil || len(hosts) != 3 || len(hosts[2].Guests) != 0 || !reflect.DeepEqual(hosts[0].Guests,
-		[]core.GuestDeath{{Domain: "web1", Outcome: "continues on h2 with no data loss; then protected again on h3", Backup: "h3", Survives: true}}) {
+		[]core.GuestDeath{{Domain: "web1", Outcome: "continues on h2 with no data loss; then protected again on h3", Backup: "h3", Survives: true,
+			Brief: "continues on h2 with no data loss"}}) {
 		t.Fatalf("%+v, %v", hosts, err)
 	}
 	w.nodes["h3"].agent.differs = []string{"lacks the hook qemu of h1"}

@@ -50,7 +50,7 @@ func (s *Server) explainWithWait(r *http.Request, p core.Protection, _ json.RawM
 		e.Phase, e.Because = shownPhase(e.Phase, w), w.Why
 	}
 	status := s.ownStatus()
-	e.Next, e.Problems = status.NextStep(e), apiv1.DescribeProblems(status.ProblemsOf(e.Domain))
+	e.Next, e.Problems = e.NextWith(status.Concerns(e.Domain)), apiv1.DescribeProblems(status.ProblemsOf(e.Domain))
 	return e, nil
 }
 

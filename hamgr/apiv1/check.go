@@ -11,6 +11,8 @@ type CheckResult struct {
 	Unknown bool `json:"unknown,omitempty"`
 	// Note is true if the result only informs, even though it may have advice.
 	Note bool `json:"note,omitempty"`
+	// Remedy says how to avoid a risk that needs consent. Advice also says how to accept it on the command line.
+	Remedy string `json:"remedy,omitempty"`
 	// Overhead is set only in the result named "overhead".
 	Overhead *Overhead `json:"overhead,omitempty"`
 	// Restored has the options from a restored guest's backup. It is set only in the result named "restored".

@@ -23,6 +23,8 @@ type Error struct {
 	// Accept is set if the request needs consent to risks. It lists the codes with which the request would have it,
 	// separated by commas.
 	Accept string `json:"accept,omitempty"`
+	// Remedy says how to avoid those risks. Advice also says how to accept them on the command line.
+	Remedy string `json:"remedy,omitempty"`
 
 	// NoResponse is set if the client created this error because the host did not respond.
 	NoResponse bool `json:"-"`
@@ -55,9 +57,6 @@ const (
 	DetailInvalidConfig = "invalid-config" // the node has rejected its configuration file, and keeps its settings
 	DetailBusy          = "busy"           // the leader cannot answer yet, and the request had no effect
 )
-
-// OrAccept separates the two parts of the Advice of an Error with Accept: the remedies, and the codes to accept instead.
-const OrAccept = "; or pass --accept "
 
 // WithDetail sets Detail, and returns e.
 func (e *Error) WithDetail(detail string) *Error {

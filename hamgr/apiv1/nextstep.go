@@ -8,77 +8,42 @@ import (
 	"github.com/hamgr/hamgr/hamgr/core"
 )
 
-// These phrases begin Explanation.Next if the leader has no work for a guest.
-const (
-	nothingToDo    = "nothing to do"
-	needsAttention = "it needs attention"
-)
-
-// NextStep returns e.Next. If the leader has no work for the guest, but the status shows that the guest is at risk or
-// has a fault, the result says so. It adds each risk that e.Next lacks, with its remedy, so clients can apply it to the
-// explanation of any version.
-func (s Status) NextStep(e core.Explanation) string {
-	state, idle := strings.CutPrefix(e.Next, nothingToDo)
-	if !idle {
-		state, idle = strings.CutPrefix(e.Next, needsAttention)
+// Concerns returns the reasons why a guest needs attention, for core.Explanation.NextWith.
+func (s Status) Concerns(domain string) []core.Concern {
+	guest, err := s.Guest(domain)
+	switch {
+	case err != nil:
+		return nil
+	case guest.Phase != core.Protected:
+		return s.faultsOf(guest)
 	}
-	guest, err := s.Guest(e.Domain)
-	if !idle || err != nil {
-		return e.Next
-	}
-
-	risks := s.faultsOf(guest)
-	if e.Phase == core.Protected {
-		risks = slices.Concat(s.downHostsOf(guest), s.fatalFailuresOf(guest), risks)
-	}
-	if len(risks) == 0 {
-		return e.Next
-	}
-
-	next := needsAttention + state
-	if e.Phase != core.Protected { // The text already says how to start the guest or to get a replica.
-		return next
-	}
-	link := ", but "
-	if strings.Contains(state, link) {
-		link = "; also, "
-	}
-	for _, r := range risks {
-		if !strings.Contains(next, r.what) {
-			next += link + strings.TrimSuffix(r.what+"; "+r.remedy, "; ")
-			link = "; also, "
-		}
-	}
-	return next
+	return slices.Concat(s.downHostsOf(guest), s.fatalFailuresOf(guest), s.faultsOf(guest))
 }
 
 // OffAdvice says what to do about a guest that is off if its host fails.
 func (s Status) OffAdvice(p core.Protection) string { return core.State{Parts: s.Parts}.OffAdvice(p) }
 
-// risk is a reason why a guest needs attention. The remedy may be empty.
-type risk struct{ what, remedy string }
-
 // faultsOf returns the faults of a guest and of the devices that it uses.
-func (s Status) faultsOf(guest ProtectionStatus) (list []risk) {
+func (s Status) faultsOf(guest ProtectionStatus) (list []core.Concern) {
 	facts := guest.facts()
 	for _, p := range s.ProblemsOf(guest.Domain) {
 		suspendedOnRequest := p.Kind == problem.Paused && !facts.Asleep && !facts.Panicked
 		switch {
 		case p.Advisory, suspendedOnRequest, p.Kind == problem.AtRisk:
 		case p.Degrades, p.Kind == problem.SeedFailed: // The leader names these faults by their cause.
-			list = append(list, risk{p.Cause, p.Advice})
+			list = append(list, core.Concern{What: p.Cause, Remedy: p.Advice})
 		default:
-			list = append(list, risk{p.Message, p.Advice})
+			list = append(list, core.Concern{What: p.Message, Remedy: p.Advice})
 		}
 	}
 	return list
 }
 
 // downHostsOf returns those of a guest's two hosts that are down, although the managers have not acted on that yet.
-func (s Status) downHostsOf(guest ProtectionStatus) (list []risk) {
+func (s Status) downHostsOf(guest ProtectionStatus) (list []core.Concern) {
 	for _, p := range s.Problems {
 		if p.Kind == problem.HostDown && (p.Host == guest.Primary || p.Host == guest.Backup) {
-			list = append(list, risk{p.Message, p.Advice})
+			list = append(list, core.Concern{What: p.Message, Remedy: p.Advice})
 		}
 	}
 	return list
@@ -86,7 +51,7 @@ func (s Status) downHostsOf(guest ProtectionStatus) (list []risk) {
 
 // fatalFailuresOf returns the failures that a guest would not survive. Hosts whose failure has the same effect share
 // an entry.
-func (s Status) fatalFailuresOf(guest ProtectionStatus) (list []risk) {
+func (s Status) fatalFailuresOf(guest ProtectionStatus) (list []core.Concern) {
 	var merged []core.Limit
 	for _, l := range s.LimitsOf(guest.Domain) {
 		if i := slices.IndexFunc(merged, func(m core.Limit) bool { return m.Why == l.Why }); i >= 0 {
@@ -96,7 +61,7 @@ func (s Status) fatalFailuresOf(guest ProtectionStatus) (list []risk) {
 		}
 	}
 	for _, l := range merged {
-		list = append(list, risk{fatalFailure(l), s.withReplacement(l.Do)})
+		list = append(list, core.Concern{What: fatalFailure(l), Remedy: s.withReplacement(l.Do)})
 	}
 	return list
 }

@@ -47,7 +47,9 @@ func (d *decider) shouldSeparate(p Protection) bool {
 // of the group is between replicas.
 func (d *decider) separate(p Protection) decision {
 	if d.groups.other(p, "", "") != "" {
-		return decision{why: d.protectedReason(p), separating: true}
+		next := d.staysProtected(p)
+		next.separating = true
+		return next
 	}
 	where, _ := d.placement.choose(p)
 	between := groupKey{group: p.AntiAffinity}

@@ -57,6 +57,28 @@ func TestNextStepOfAGuestThatIsOff(t *testing.T) {
 	}
 }
 
+func TestNextStepWithConcerns(t *testing.T) {
+	const attention = "it needs attention: it is protected"
+	concerns := []Concern{{"vda is full", "add space"}, {"no quorum", ""}, {"no quorum", "start h3"}}
+	for want, change := range map[string]func(*Protection){
+		attention + ", but vda is full; add space; also, no quorum":                func(*Protection) {},
+		attention + ", and suspended, but vda is full; add space; also, no quorum": func(p *Protection) { p.Suspended = true },
+		attention + ", but vda is full; also, no quorum":                           func(p *Protection) { p.Degraded = "vda is full" },
+		attention + ", but a stop has been pending since 1970-01-01T00:00:01Z; also, vda is full; add space; also, no quorum": func(p *Protection) {
+			p.Power.Time = time.Unix(1, 0)
+		},
+		"h1 is handing it over to h2": func(p *Protection) { p.Moving = true },
+		"it needs attention: it is off, and will be protected when it starts; run hamgr start g1 to start it": func(p *Protection) {
+			p.Phase, p.Backup, p.Spare = Off, "", Spare{Node: "h2", Complete: true}
+		},
+	} {
+		s := healthySituation(t, editG1(change))
+		e, _ := Explain(s.State, s.View, "g1")
+		wantEqual(t, "with concerns", e.NextWith(concerns), want)
+		wantEqual(t, "without any", e.NextWith(nil), e.Next)
+	}
+}
+
 func TestNextStepOfAGuestThatCannotFailOver(t *testing.T) {
 	s := healthySituation(t, editG1(func(p *Protection) { p.Degraded = "vda is full" }))
 	const want = "it needs attention: it is protected, but vda is full"

@@ -449,16 +449,13 @@ func TestNextStepOfAGuestOnADrainedHost(t *testing.T) {
 	}{
 		"the backup host shuts down": {[]edit{isLeaving("h2")}, "solo "},
 		"it lacks consent for that":  {[]edit{isLeaving("h2"), accepts("h2", Harm{})}, awaitsSync},
-		"no other host takes it":     {[]edit{isFailing("h2"), withUnfitH3}, "nothing to do"},
-		"the primary has to wait":    {append(stoppingH1, movingTo("h2")), "nothing to do"},
+		"no other host takes it":     {[]edit{isFailing("h2"), withUnfitH3}, "it is protected"},
+		"the primary has to wait":    {append(stoppingH1, movingTo("h2")), "it is protected"},
 		"replication is paused":      {[]edit{isDrained("h1"), backupIsTooSmall, pausesReplica}, "solo "},
 		"a move needs a reboot":      {[]edit{limitedMove, cannotMigrate}, "it stays protected until an operator"},
 	} {
 		d, p := deciderAfter(t, c.edits...)
 		got := describeDecision(d.protected(p))
-		if c.want == "nothing to do" {
-			c.want = d.protectedReason(p)()
-		}
 		if !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}

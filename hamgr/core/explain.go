@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -31,6 +30,8 @@ type Explanation struct {
 	Problems []string `json:"problems,omitempty"`
 
 	Stale bool `json:"stale,omitempty"` // there is no leader, and this comes from the last known state
+
+	step step
 }
 
 // NextBackups are the nodes of which an explanation says that they will get a replica.
@@ -57,15 +58,8 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 		return Explanation{}, fmt.Errorf("%w: %q", ErrUnknownDomain, domain)
 	}
 	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Events: []Event{}}
-	e.Next, e.Wait = nextStep(s, v, p)
-	e.Next += but(p.Power.describe())
-	primaryDown, _ := v.Dead(p.Primary)
-	if faults := describeFaults(p.ForAdvice(primaryDown).Faults(v.Now)); !strings.Contains(e.Next, faults) {
-		e.Next += but(faults)
-	}
-	if note := p.FailbackNote(s.Nodes[p.Failback.Host].FailbackAt); note != "" {
-		e.Next += "; it " + note
-	}
+	e.step, e.Wait = nextStep(s, v, p)
+	e.Next = e.step.String()
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}
@@ -108,22 +102,85 @@ var storedReasons = map[string]string{
 	"it gets a replica of another kind": "the mode change requires a new replica",
 }
 
-// nextStep puts the leader's decision about p into words, and returns what delays it.
-func nextStep(s State, v View, p Protection) (string, Wait) {
+// step has the parts of Explanation.Next.
+type step struct {
+	text   string   // what the leader does or waits for, or else the guest's state
+	idle   bool     // the leader has no work for the guest
+	faulty bool     // the guest needs attention
+	said   []string // the obstacles and faults that text adds
+}
+
+func (n step) String() string {
+	switch {
+	case !n.idle:
+		return n.text
+	case n.faulty:
+		return "it needs attention: " + n.text
+	}
+	return "nothing to do: " + n.text
+}
+
+// Concern is a reason why a guest needs attention. The remedy may be empty.
+type Concern struct{ What, Remedy string }
+
+// NextWith returns Next for a guest with these concerns, which only the status knows. They matter only if the leader has
+// no work for the guest. e must be a result of Explain.
+func (e Explanation) NextWith(concerns []Concern) string {
+	n := e.step
+	for _, c := range concerns {
+		n.faulty = true
+		if !n.idle || e.Phase == Off || slices.Contains(n.said, c.What) { // An off guest's text has its remedy.
+			continue
+		}
+		if len(n.said) == 0 {
+			n.text += but(c.What)
+		} else {
+			n.text += "; also, " + c.What
+		}
+		if c.Remedy != "" {
+			n.text += "; " + c.Remedy
+		}
+		n.said = append(slices.Clip(n.said), c.What)
+	}
+	return n.String()
+}
+
+// nextStep puts the leader's decision about p and the guest's faults into words, and returns what delays the decision.
+func nextStep(s State, v View, p Protection) (step, Wait) {
+	next, w := leadersStep(s, v, p)
+	primaryDown, _ := v.Dead(p.Primary)
+	faults, advisesStart := p.ForAdvice(primaryDown).Faults(v.Now), next.idle && p.Phase == Off
+	n := step{text: next.why(), idle: next.idle, faulty: len(faults) > 0 || advisesStart && p.MissingImage != ""}
+	if pending := p.Power.describe(); pending != "" {
+		n.text, n.said = n.text+but(pending), []string{pending}
+	}
+	faults = slices.DeleteFunc(faults, func(f Fault) bool { return advisesStart || f.Kind == next.names })
+	n.text += but(describeFaults(faults))
+	for _, f := range faults {
+		n.said = append(n.said, f.Text)
+	}
+	if note := p.FailbackNote(s.Nodes[p.Failback.Host].FailbackAt); note != "" {
+		n.text += "; it " + note
+	}
+	return n, w
+}
+
+// leadersStep returns the leader's decision about p, always with a reason, and what delays it.
+func leadersStep(s State, v View, p Protection) (decision, Wait) {
 	if v.Isolated {
 		w := IsolatedWait(v.Self)
-		return w.Why, w
+		return wait("%s", w.Why), w
 	}
 	d := decide(s, v, p.Domain)
 	if i := slices.IndexFunc(d.out, func(c Command) bool { return c.Domain == p.Domain && !c.Kind.onlyReports() }); i >= 0 {
 		veto := v.waitOf(p, decision{Command: d.out[i]})
-		return doing(d.out[i], p) + but(veto.Why), veto
+		return wait("%s", doing(d.out[i], p)+but(veto.Why)), veto
 	}
 	w := v.waitOf(p, d.waitsFor)
 	if vetoed := d.waitsFor.facts == nil && w.Code != ""; vetoed {
-		return "a failover was requested" + but(w.Why), w
+		return wait("a failover was requested%s", but(w.Why)), w
 	}
-	return d.waitsFor.why(), w
+	return d.waitsFor, w
 }
 
 // onlyReports is true for the decisions that record an event, and do nothing to the guest.

@@ -17,6 +17,8 @@ type Death struct {
 	Survives bool `json:"survives"`
 	// Unaffected means that nothing would change for the guest.
 	Unaffected bool `json:"unaffected"`
+
+	brief string // see GuestDeath
 }
 
 // HostDeath describes what would happen to all affected guests if a node lost power now.
@@ -31,6 +33,8 @@ type GuestDeath struct {
 	Outcome  string `json:"outcome"`
 	Backup   string `json:"backup,omitempty"`
 	Survives bool   `json:"survives"`
+	// Brief is the start of Outcome, which many guests share. It is set if the guest survives and gets a new replica.
+	Brief string `json:"brief,omitempty"`
 }
 
 // forecast is the result of simulating the leader's decisions after a node's failure.
@@ -127,7 +131,7 @@ func IfHostsDie(s State, v View) []HostDeath {
 		for _, domain := range guests {
 			if p := s.Protections[domain]; p.Primary == n || p.replicaHost() == n || p.Phase != Off {
 				d := f.forGuest(domain)
-				host.Guests = append(host.Guests, GuestDeath{domain, d.Outcome, d.Backup, d.Survives})
+				host.Guests = append(host.Guests, GuestDeath{domain, d.Outcome, d.Backup, d.Survives, d.brief})
 			}
 		}
 		list = append(list, host)

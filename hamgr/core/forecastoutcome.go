@@ -19,7 +19,10 @@ func (f forecast) forGuest(domain string) Death {
 		return d
 	}
 
-	d.Outcome = describeOutcome(before, after, f.node)
+	outcome, needsReplica := describeOutcome(before, after, f.node)
+	if d.Outcome = outcome; needsReplica {
+		d.Outcome += newReplicaClause(after)
+	}
 	stopped := after.Phase == Lost || after.Primary == f.node
 	if other := f.groups.other(after, after.Primary, ""); other != "" && !stopped {
 		d.Outcome += fmt.Sprintf("; %s of its anti-affinity group runs there too", other)
@@ -38,6 +41,9 @@ func (f forecast) forGuest(domain string) Death {
 	d.Unaffected = d.Outcome == notAffected
 	if after.Backup != before.Backup {
 		d.Backup = after.Backup
+	}
+	if d.Survives && d.Backup != "" {
+		d.brief = outcome
 	}
 	return d
 }
@@ -96,32 +102,32 @@ func newReplicaClause(after Protection) string {
 	return fmt.Sprintf("; then protected again on %s", after.Backup)
 }
 
-func describeOutcome(before, after Protection, node string) string {
-	reprotection := newReplicaClause(after)
+// describeOutcome returns what becomes of a guest, and whether it then needs a new replica.
+func describeOutcome(before, after Protection, node string) (outcome string, needsReplica bool) {
 	switch {
 	case before.Phase == Lost:
-		return "it is already lost"
+		return "it is already lost", false
 	case after.SpareAdvice() != "":
 		return fmt.Sprintf("waits for %s; hamgr start could boot it on %s from its disks as of %s",
-			after.Primary, after.Spare.Node, moment(after.Spare.Of)) + but(after.Spare.Warning())
+			after.Primary, after.Spare.Node, moment(after.Spare.Of)) + but(after.Spare.Warning()), false
 	case after.Phase == Lost:
-		return fmt.Sprintf("lost: %s has its only copy", before.Primary)
+		return fmt.Sprintf("lost: %s has its only copy", before.Primary), false
 	case after.Primary != before.Primary && before.Mode == Checkpoint:
 		return fmt.Sprintf("continues on %s from its last checkpoint; changes that clients saw after it may be "+
-			"rolled back%s", after.Primary, reprotection)
+			"rolled back", after.Primary), true
 	case after.Primary != before.Primary && before.Mode == ModeRestart:
-		return fmt.Sprintf("reboots on %s from its disks, with all acknowledged writes%s", after.Primary, reprotection)
+		return fmt.Sprintf("reboots on %s from its disks, with all acknowledged writes", after.Primary), true
 	case after.Primary != before.Primary && before.MayBypass():
-		return fmt.Sprintf("continues on %s with no data loss, but may repeat its last unbuffered packets%s",
-			after.Primary, reprotection)
+		return fmt.Sprintf("continues on %s with no data loss, but may repeat its last unbuffered packets",
+			after.Primary), true
 	case after.Primary != before.Primary:
-		return fmt.Sprintf("continues on %s with no data loss%s", after.Primary, reprotection)
+		return fmt.Sprintf("continues on %s with no data loss", after.Primary), true
 	case node == before.Primary:
-		return "no failover is possible: its other host is also down"
+		return "no failover is possible: its other host is also down", false
 	case node == before.Backup:
-		return fmt.Sprintf("keeps running on %s without a replica%s", after.Primary, reprotection)
+		return fmt.Sprintf("keeps running on %s without a replica", after.Primary), true
 	}
-	return notAffected
+	return notAffected, false
 }
 
 // forStoppedGuest is forGuest for a guest that is off. It survives if a host that is up has all of its writes, on storage

@@ -169,8 +169,8 @@ func backupIsTooSmall(s *situation) {
 
 // next returns the sentence of nextStep.
 func next(s State, v View, p Protection) string {
-	text, _ := nextStep(s, v, p)
-	return text
+	n, _ := nextStep(s, v, p)
+	return n.String()
 }
 
 // describeDecision returns the command with its target, or else the reason why there is none.

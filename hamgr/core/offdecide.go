@@ -21,23 +21,23 @@ func (d *decider) off(p Protection) decision {
 	case p.Power.Pending():
 		return waitOn(WaitHost, p.Primary, "waiting for %s to start it", p.Primary)
 	case !p.Booted:
-		return decision{why: func() string { return p.startAdvice(d.view.Now) }}
+		return decision{why: func() string { return p.startAdvice(d.view.Now) }, idle: true}
 	case p.refusedBy(p.Primary, d.view.Now) || !d.view.alive(p.Primary):
 		return waitOn(WaitRetry, p.Primary, "it is set to autostart; hamgr will retry shortly")
 	}
 	return propose(p, d.state.StartCommand(p, p.Primary+" has booted, and the guest is set to autostart"))
 }
 
-// startAdvice is the next step of a guest that stays off until its user starts it.
+// startAdvice describes a guest that stays off until its user starts it, with all of its faults.
 func (p Protection) startAdvice(now time.Time) string {
 	start := "run hamgr start " + shell.Arg(p.Domain)
 	switch faults := describeFaults(p.Faults(now)); {
 	case p.startFailure() != "": // That fault says that the guest is off.
-		return "it needs attention: " + faults + "; fix the cause, then " + start
+		return faults + "; fix the cause, then " + start
 	case p.MissingImage != "":
-		return "it needs attention: it is off, and " + p.DescribeMissingImage() + "; " + p.MissingImageAdvice()
+		return "it is off, and " + p.DescribeMissingImage() + "; " + p.MissingImageAdvice() + but(faults)
 	case faults != "":
-		return "it needs attention: it is off, and " + faults + "; " + start + " to start it"
+		return "it is off, and " + faults + "; " + start + " to start it"
 	}
-	return "nothing to do: it is off, and will be protected when it starts; " + start + " to start it"
+	return "it is off, and will be protected when it starts; " + start + " to start it"
 }

@@ -125,7 +125,7 @@ func TestForecastsAgreeWithThoseOfAllGuests(t *testing.T) {
 			for _, name := range r.guests {
 				if p := r.Protections[name]; p.Primary == node || p.replicaHost() == node || f.undecided != "" && p.Phase != Off {
 					d := f.forGuest(name)
-					want.Guests = append(want.Guests, GuestDeath{name, d.Outcome, d.Backup, d.Survives})
+					want.Guests = append(want.Guests, GuestDeath{name, d.Outcome, d.Backup, d.Survives, d.brief})
 				}
 			}
 			wantSame(t, "the failure of "+node, hosts[i], want)

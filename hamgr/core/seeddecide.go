@@ -36,7 +36,7 @@ func (d *decider) seedFirst(p Protection) (next decision, decided bool) {
 		}
 	}
 	if p.Seed.Problem != "" {
-		return wait("it stays protected, but %s; hamgr keeps trying", p.Seed.Failure()), true
+		return wait("it stays protected, but %s; hamgr keeps trying", p.Seed.Failure()).naming(SeedFailed), true
 	}
 	return wait("%s is seeding its disks on %s; it stays protected meanwhile", p.Backup, p.Seed.Host), true
 }

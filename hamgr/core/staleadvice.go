@@ -39,7 +39,8 @@ func (p Protection) SpareAdvice() string {
 		p.Spare.Node, moment(p.Spare.Of), p.Primary, shell.Arg(p.Domain))
 }
 
-// NotResumed begins the cause of a failed start of a guest whose memory libvirt has saved.
+// NotResumed begins the cause of a failed start of a guest whose memory libvirt has saved. Protection.Reason stores
+// it, so it is a stored format, and cannot be reworded.
 const NotResumed = "its saved memory was not resumed"
 
 // ForAdvice returns p without its stale replica, if the guest can boot from its own disks once its saved memory is

@@ -63,7 +63,7 @@ func TestUnbufferedGuestFailsOverFromADeadDisk(t *testing.T) {
 func TestForecastMentionsUnbufferedTraffic(t *testing.T) {
 	for _, traffic := range [][]string{nil, {"bfd"}} {
 		before := Protection{Order: Order{Mode: Buffer, Unbuffered: traffic}, Owner: Owner{Primary: "h1"}}
-		outcome := describeOutcome(before, Protection{Owner: Owner{Primary: "h2"}}, "h1")
+		outcome, _ := describeOutcome(before, Protection{Owner: Owner{Primary: "h2"}}, "h1")
 		wantEqual(t, outcome, strings.Contains(outcome, "may repeat"), traffic != nil)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"time"
 
 	"github.com/hamgr/hamgr/qmp"
@@ -122,7 +121,7 @@ func (t *trial) report(err error, q *qmp.Process) Report {
 	r := Report{Version: t.version.String(), Advice: adviceInstall}
 	_, refused := errors.AsType[*qmp.CommandError](err)
 	stuck := errors.Is(context.Cause(q.Ctx), context.DeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
-	switch {
+	switch unsupported, lacksCOLO := errors.AsType[unsupportedError](err); {
 	case t.version == Version{}:
 		r.Version = ""
 		r.Missing = "this QEMU does not start: " + q.Says(err)
@@ -131,11 +130,11 @@ func (t *trial) report(err error, q *qmp.Process) Report {
 		} else if t.kvm {
 			r.Advice = adviceKVM
 		}
-	case errors.Is(err, ErrUnsupported) && refused:
-		r.Missing = fmt.Sprintf("QEMU %v is built without COLO (%s)", t.version, reason(err))
+	case lacksCOLO && refused:
+		r.Missing = fmt.Sprintf("QEMU %v is built without COLO (%s)", t.version, unsupported.cause)
 		r.Advice = adviceBuild
-	case errors.Is(err, ErrUnsupported):
-		r.Missing = fmt.Sprintf("QEMU %v does not enter COLO mode (%s)", t.version, reason(err))
+	case lacksCOLO:
+		r.Missing = fmt.Sprintf("QEMU %v does not enter COLO mode (%s)", t.version, unsupported.cause)
 		r.Advice = adviceFixed
 	case t.epoch > probeEpochs:
 		r.Missing = fmt.Sprintf("QEMU %v does not leave COLO mode: %s", t.version, q.Says(err))
@@ -148,10 +147,11 @@ func (t *trial) report(err error, q *qmp.Process) Report {
 	return r
 }
 
-// reason is what an ErrUnsupported has to say beyond that.
-func reason(err error) string {
-	return strings.TrimPrefix(err.Error(), ErrUnsupported.Error()+": ")
-}
+// unsupportedError is ErrUnsupported with its cause.
+type unsupportedError struct{ cause error }
+
+func (e unsupportedError) Error() string   { return ErrUnsupported.Error() + ": " + e.cause.Error() }
+func (e unsupportedError) Unwrap() []error { return []error{ErrUnsupported, e.cause} }
 
 // drain is a Sink that keeps nothing.
 type drain struct{}

@@ -72,7 +72,7 @@ func (s *Session) inSession(ctx context.Context) (bool, error) {
 }
 
 func (s status) notInSession() error {
-	return fmt.Errorf("%w: after the initial sync it went to %v", ErrUnsupported, s)
+	return unsupportedError{fmt.Errorf("after the initial sync it went to %v", s)}
 }
 
 // pollBackoff spaces out the queries for a state that has no event on a passthrough.

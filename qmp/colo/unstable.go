@@ -67,7 +67,7 @@ func enable(ctx context.Context, c *qmp.Client, v Version, o Options) error {
 		return err
 	}
 	if err := migrate.Set(ctx, c, wanted(v, now)); err != nil {
-		return joinCleanup(fmt.Errorf("%w: %w", ErrUnsupported, err), resetParameters(ctx, c))
+		return joinCleanup(unsupportedError{err}, resetParameters(ctx, c))
 	}
 	return nil
 }

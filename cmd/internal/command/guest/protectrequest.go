@@ -107,13 +107,12 @@ func (a *app) requestProtection(
 	if !ok || noCapacity.Code != apiv1.CodeNoRoom {
 		return response, err
 	}
-	fmt.Fprintf(a.ErrOut, "warning: once %s is protected: %s; %s\n", q.Domain, noCapacity.Message, noCapacity.Advice)
-	if err = command.Confirm(cmd, "Protecting %s will use up the cluster's N+1 capacity.", q.Domain); err == nil {
-		response, err = a.Client().Protect(cmd.Context(), *q, false)
+	// The warning in the response has the details.
+	a.Warnf("%s will use up the cluster's N+1 capacity; %s", q.Domain, noCapacity.Advice)
+	if err = command.Confirm(cmd, "Once it is protected: %s.", noCapacity.Message); err != nil {
+		return response, err
 	}
-	// Remove the part of the warning that was printed above.
-	response.Warning = strings.Trim(strings.Replace(response.Warning, noCapacity.Message, "", 1), "; ")
-	return response, err
+	return a.Client().Protect(cmd.Context(), *q, false)
 }
 
 // confirmOlderDisks handles the error err of a request. If the request was rejected because the guest would run from

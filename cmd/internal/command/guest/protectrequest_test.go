@@ -50,7 +50,7 @@ func TestProtectWarnsOnceAboutCapacity(t *testing.T) {
 			Protection: commandtest.Protection(core.Syncing, 1, nil).Protections[0].Protection, Warning: "h2 is full; it is slow",
 		},
 	}
-	const want = "warning: once web1 is protected: h2 is full; add a host\nwarning: it is slow\n"
+	const want = "warning: web1 will use up the cluster's N+1 capacity; add a host\nwarning: h2 is full; it is slow\n"
 	n.Want(t, 0, "web1 is syncing", want, "protect", "web1", "--wait=false")
 }
 

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -29,9 +30,8 @@ func confirmRisks(cmd *cobra.Command, guest string, err error) (accept []string,
 		return nil, withAlternative(e, "run "+commandWithConsent(cmd, guest, e.Accept))
 	}
 
-	remedy, _, _ := strings.Cut(e.Advice, apiv1.OrAccept)
 	if err := command.Confirm(cmd, "%s.\nTo avoid this, %s.\nThe guest will be protected with --accept %s.",
-		e.Message, remedy, e.Accept); err != nil {
+		e.Message, cmp.Or(e.Remedy, e.Advice), e.Accept); err != nil {
 		return nil, err
 	}
 	return strings.Split(e.Accept, ","), nil
@@ -58,9 +58,8 @@ func acceptInFile(e *apiv1.Error, guest string) *apiv1.Error {
 
 // withAlternative replaces the part of a refusal's advice that says how to give consent.
 func withAlternative(e *apiv1.Error, how string) *apiv1.Error {
-	remedy, _, _ := strings.Cut(e.Advice, apiv1.OrAccept)
 	adapted := *e
-	adapted.Advice = remedy + "; or, to accept this, " + how
+	adapted.Advice = cmp.Or(e.Remedy, e.Advice) + "; or, to accept this, " + how
 	return &adapted
 }
 

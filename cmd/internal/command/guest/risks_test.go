@@ -57,7 +57,7 @@ func TestTerminalAsksForConsent(t *testing.T) {
 }
 
 func TestRefusedModeSaysHowToConsent(t *testing.T) {
-	refusal := &apiv1.Error{Code: apiv1.CodeRefused, Advice: "fix it" + apiv1.OrAccept + "clock", Accept: "clock"}
+	refusal := &apiv1.Error{Code: apiv1.CodeRefused, Advice: "fix it, or accept it", Remedy: "fix it", Accept: "clock"}
 	root := (&command.App{}).Root(AllCommands)
 	for line, want := range map[string]string{
 		"mode web1 buffer":                           "hamgr protect --mode=buffer --accept clock web1",
@@ -67,7 +67,7 @@ func TestRefusedModeSaysHowToConsent(t *testing.T) {
 		check.Must(t, err)
 		check.Must(t, cmd.ParseFlags(args))
 		cmd.SetIn(strings.NewReader(""))
-		if _, err := confirmRisks(cmd, "web1", refusal); !strings.HasSuffix(apiv1.AsError(err).Advice, "run "+want) {
+		if _, err := confirmRisks(cmd, "web1", refusal); apiv1.AsError(err).Advice != "fix it; or, to accept this, run "+want {
 			t.Errorf("%s: got %+v, want the command %q", line, apiv1.AsError(err), want)
 		}
 	}

@@ -5,11 +5,12 @@ const long = 40000; // ms for a request that hosts have to work on
 
 // Refusal is what the API says when it does not do something, or what is to be said when nobody answers.
 export class Refusal extends Error {
-  constructor({code, message, advice, accept}) {
+  constructor({code, message, advice, accept, remedy}) {
     super(message);
     this.code = code;
     this.advice = advice || '';
     this.accept = accept; // the risks that need consent, if that is the cause
+    this.remedy = remedy; // how to avoid them
   }
 
   // away: hamgr was not asked, or has not answered.

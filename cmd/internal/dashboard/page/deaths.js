@@ -46,7 +46,7 @@ export function noForecast(answer) {
 function fates(guests) {
   const out = new Map();
   for (const g of guests) {
-    const outcome = g.survives && guests.length > few ? g.outcome.split('; then ')[0] : g.outcome;
+    const outcome = (guests.length > few && g.brief) || g.outcome;
     if (!out.has(outcome)) out.set(outcome, {outcome, survives: g.survives, names: []});
     out.get(outcome).names.push(g.domain);
   }

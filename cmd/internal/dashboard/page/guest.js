@@ -155,7 +155,8 @@ function why(p) {
   const warnings = problems(known).filter(
     (item) => item.guest === p.domain && (item.degrades || item.advisory || item.kind === 'paused'),
   );
-  const said = [...limits.map((l) => l.why), ...warnings.flatMap((item) => [item.cause, item.message])];
+  const ofLimit = condition === 'at-risk' && known.status.leader && limits.length > 0;
+  const shown = ofLimit || warnings.some((item) => item.cause === reason || item.message === reason);
   const step = e ? e.next : advice;
   const next = e === undefined ? 'Loading…' : step && h('bdi', null, ours(step));
   return facts([
@@ -167,7 +168,7 @@ function why(p) {
       item.kind === 'paused' ? 'Paused' : 'Warning',
       [h('bdi', null, ours(item.kind === 'paused' ? item.message : item.cause)), item.advice && '. ', h('bdi', null, sentence(item.advice))],
     ]),
-    ['Reason', reason && !said.some((text) => text && reason.includes(text)) && h('bdi', null, ours(reason))],
+    ['Reason', reason && !shown && h('bdi', null, ours(reason))],
     ['Pending', pending && [`It was asked to ${pending} at `, when(p.power.time), '.']],
     ['Next step', condition !== 'protected' && next],
   ]);

@@ -308,9 +308,6 @@ const modeChoices = {
 const agentPatience = 240000; // ms, because hamgr waits for the agent of a guest that has just started
 const riskRow = 'risk: ';
 
-// remedyOf removes the part of a risk's advice that is about the command line.
-const remedyOf = (advice) => advice.split('; or pass --accept')[0];
-
 // riskLine describes a risk, with a checkbox that accepts it.
 function riskLine(row, chosen) {
   const code = row.name.slice(riskRow.length);
@@ -321,7 +318,7 @@ function riskLine(row, chosen) {
     checked: chosen.accept.has(code),
     onchange: (e) => (e.target.checked ? chosen.accept.add(code) : chosen.accept.delete(code)),
   });
-  const remedy = h('bdi', {class: 'advice'}, ours(remedyOf(row.advice)));
+  const remedy = h('bdi', {class: 'advice'}, ours(row.remedy || row.advice));
   return {
     tone: 'warn',
     harmful: true,
@@ -342,7 +339,7 @@ async function requestProtection(name, chosen) {
   try {
     return await order('POST', '/v1/protections', request, agentPatience);
   } catch (e) {
-    if (e.accept) e.advice = `${remedyOf(e.advice)}; or open this dialog again, and accept each risk`;
+    if (e.accept) e.advice = `${e.remedy || e.advice}; or open this dialog again, and accept each risk`;
     throw e;
   }
 }
