@@ -53,7 +53,7 @@ func (s Status) Health(domain string) (Health, error) {
 		}
 	}
 
-	down := s.Outages(domain)
+	down := s.findOutages(domain)
 	if len(h.Problems) == 0 && len(down) > 0 { // Its host is drained, or the problem names only that host.
 		h.Problems = []string{down.String()}
 	}
@@ -62,7 +62,7 @@ func (s Status) Health(domain string) (Health, error) {
 	h.AsOf = s.digestMissing(h)
 	h.Text = strings.ReplaceAll(strings.Join(h.Problems, "; "), "\n", " ")
 	if len(down) > 0 { // Monitors show only the start of a long text.
-		lines := slices.Insert(DescribeProblems(down.First(faults)), 0, down.String())
+		lines := slices.Insert(DescribeProblems(down.conditions().First(faults)), 0, down.String())
 		h.Text = strings.ReplaceAll(strings.Join(lines, "; "), "\n", " ")
 	} else if h.OK {
 		isOff := func(p ProtectionStatus) bool { return p.Phase == core.Off }

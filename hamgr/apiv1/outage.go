@@ -3,7 +3,6 @@ package apiv1
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -22,9 +21,9 @@ const (
 	downRecovering  = "recovering"
 )
 
-// Outage describes a protected guest that should be serving its clients, and is down or may be down. Its phase does not
+// outage describes a protected guest that should be serving its clients, and is down or may be down. Its phase does not
 // always show that, because a guest stays protected until its failover is decided.
-type Outage struct {
+type outage struct {
 	Guest string
 	// Certain is false if the responding node cannot know whether the guest is down, for example without a leader.
 	Certain bool
@@ -35,30 +34,14 @@ type Outage struct {
 	next string // what to do, unless a problem of the guest says that
 }
 
-// State returns the words that replace the guest's phase, such as "down (waiting)" or "may be down (lost)".
-func (o Outage) State() string {
-	if o.Certain {
-		return "down (" + o.way + ")"
-	}
-	return "may be down (" + o.way + ")"
-}
-
-// Blocked reports whether the guest runs, but its packets may not leave its host.
-func (o Outage) Blocked() bool { return o.way == downBlocked }
-
 // String returns a sentence such as "web1 is down (waiting)".
-func (o Outage) String() string {
-	if o.Certain {
-		return o.Guest + " is " + o.State()
-	}
-	return o.Guest + " " + o.State()
-}
+func (o outage) String() string { return o.verdict(GuestVerdict{}, guestReasons{}).Outage(o.Guest) }
 
-// Outages lists the guests that are down or may be down, by name.
-type Outages map[string]Outage
+// outages lists the guests that are down or may be down, by name.
+type outages map[string]outage
 
-// Outages returns the outages of all guests, or of one guest if domain is not empty.
-func (s Status) Outages(domain string) Outages {
+// findOutages returns the outages of all guests, or of one guest if domain is not empty.
+func (s Status) findOutages(domain string) outages {
 	current := s.Leader != "" && s.Stale == nil // Otherwise this node may be the one that is cut off.
 	nodes, failedStarts, routine := map[string]NodeStatus{}, map[string]string{}, map[string]bool{}
 	for _, n := range s.Nodes {
@@ -73,12 +56,12 @@ func (s Status) Outages(domain string) Outages {
 		}
 	}
 
-	outages := Outages{}
+	all := outages{}
 	for _, p := range s.Protections {
 		if domain != "" && p.Domain != domain {
 			continue
 		}
-		o := Outage{Guest: p.Domain, Certain: current, Why: cmp.Or(p.Waiting, p.Reason), Since: p.Since}
+		o := outage{Guest: p.Domain, Certain: current, Why: cmp.Or(p.Waiting, p.Reason), Since: p.Since}
 		primary, backup := nodes[p.Primary], nodes[p.Backup]
 		switch {
 		case p.Phase == core.Lost:
@@ -101,15 +84,15 @@ func (s Status) Outages(domain string) Outages {
 			o = s.blockedOutput(p.Protection, primary, backup)
 		}
 		if o.way != "" {
-			outages[p.Domain] = o
+			all[p.Domain] = o
 		}
 	}
-	return outages
+	return all
 }
 
 // outageBehind returns the possible outage of a guest that needs a host which this node cannot reach.
-func (s Status) outageBehind(p ProtectionStatus, host NodeStatus, way string) Outage {
-	return Outage{
+func (s Status) outageBehind(p ProtectionStatus, host NodeStatus, way string) outage {
+	return outage{
 		Guest: p.Domain, Why: s.Node + " cannot reach " + host.Name, Since: host.missingSince(), way: way,
 		next: "check that host and its network",
 	}
@@ -117,12 +100,12 @@ func (s Status) outageBehind(p ProtectionStatus, host NodeStatus, way string) Ou
 
 // blockedOutput returns the possible outage of a running guest whose packets wait for a daemon that has stopped, or for
 // a lease that no leader renews. It returns the zero value for any other guest.
-func (s Status) blockedOutput(p core.Protection, primary, backup NodeStatus) Outage {
+func (s Status) blockedOutput(p core.Protection, primary, backup NodeStatus) outage {
 	if p.Phase == core.Off || p.Function {
-		return Outage{}
+		return outage{}
 	}
-	o := Outage{Guest: p.Domain, way: downBlocked}
-	waitsFor := func(host NodeStatus) Outage {
+	o := outage{Guest: p.Domain, way: downBlocked}
+	waitsFor := func(host NodeStatus) outage {
 		o.Why, o.Since = "its output waits for hamgr on "+host.Name+", which is not running", host.missingSince()
 		o.next = "run systemctl start hamgr on " + host.Name
 		return o
@@ -138,7 +121,7 @@ func (s Status) blockedOutput(p core.Protection, primary, backup NodeStatus) Out
 		o.next = "restore the quorum, or see hamgr release --help"
 		return o
 	}
-	return Outage{}
+	return outage{}
 }
 
 // missingSince returns the time of the last heartbeat from a node that has stopped sending them, or the zero time.
@@ -150,8 +133,8 @@ func (n NodeStatus) missingSince() time.Time {
 }
 
 // String names a single guest that is down, and otherwise counts them. It is empty if there are no outages.
-func (all Outages) String() string {
-	var down, doubtful []Outage
+func (all outages) String() string {
+	var down, doubtful []outage
 	for _, o := range all {
 		if o.Certain {
 			down = append(down, o)
@@ -162,7 +145,7 @@ func (all Outages) String() string {
 	return strings.Trim(countOutages(down, "are")+"; "+countOutages(doubtful, "may be"), "; ")
 }
 
-func countOutages(list []Outage, verb string) string {
+func countOutages(list []outage, verb string) string {
 	switch len(list) {
 	case 0:
 		return ""
@@ -183,21 +166,10 @@ func countOutages(list []Outage, verb string) string {
 	return fmt.Sprintf("%d guests %s down (%s)", len(list), verb, strings.Join(parts, ", "))
 }
 
-// Compare orders two guests by urgency: those that are down, then those that may be down, and then all others.
-func (all Outages) Compare(a, b string) int {
-	rank := func(guest string) int {
-		switch o, listed := all[guest]; {
-		case o.Certain:
-			return 0
-		case listed:
-			return 1
-		}
-		return 2
+func (all outages) conditions() Conditions {
+	c := Conditions{}
+	for name, o := range all {
+		c[name] = o.verdict(GuestVerdict{}, guestReasons{}).Condition
 	}
-	return cmp.Compare(rank(a), rank(b))
-}
-
-// First returns a copy of problems that begins with those of the guests that are down.
-func (all Outages) First(problems []Problem) []Problem {
-	return slices.SortedStableFunc(slices.Values(problems), func(a, b Problem) int { return all.Compare(a.Guest, b.Guest) })
+	return c
 }

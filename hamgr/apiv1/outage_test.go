@@ -75,12 +75,12 @@ func TestOutages(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, got := c.status(), ""
-			if o, listed := evaluated(s).Outages("")["g"]; listed && o.Since.IsZero() {
+			if o, listed := evaluated(s).findOutages("")["g"]; listed && o.Since.IsZero() {
 				got = fmt.Sprintf("%s, %s, unknown", o, o.Why)
 			} else if listed {
 				got = fmt.Sprintf("%s, %s, %s", o, o.Why, time.Since(o.Since))
 			}
-			if got != c.want || len(evaluated(s).Outages("g")) != len(evaluated(s).Outages("")) || len(evaluated(s).Outages("other")) > 0 {
+			if got != c.want || len(evaluated(s).findOutages("g")) != len(evaluated(s).findOutages("")) || len(evaluated(s).findOutages("other")) > 0 {
 				t.Errorf("%+v: got %q", c, got)
 			}
 		})
@@ -88,20 +88,20 @@ func TestOutages(t *testing.T) {
 }
 
 func TestSummaryOfOutages(t *testing.T) {
-	all := Outages{}
+	all := outages{}
 	for _, step := range []struct {
-		Outage
+		outage
 		want string
 	}{
-		{Outage{Guest: "a", way: downWithReplica}, "a may be down (cut off from its replica)"},
-		{Outage{Guest: "b", way: downWithHost}, "2 guests may be down (1 on an unreachable host, 1 cut off from its replica)"},
-		{Outage{Guest: "a", way: downLost, Certain: true}, "a is down (lost); b may be down (on an unreachable host)"},
-		{Outage{Guest: "b", way: downLost, Certain: true}, "2 guests are down (2 lost)"},
-		{Outage{Guest: "c", way: downRecovering, Certain: true}, "3 guests are down (2 lost, 1 recovering)"},
-		{Outage{Guest: "d", way: downWaiting, Certain: true}, "4 guests are down (2 lost, 1 waiting, 1 recovering)"},
-		{Outage{Guest: "c", way: downAfterStart, Certain: true}, "4 guests are down (2 lost, 1 waiting, 1 failed to start)"},
+		{outage{Guest: "a", way: downWithReplica}, "a may be down (cut off from its replica)"},
+		{outage{Guest: "b", way: downWithHost}, "2 guests may be down (1 on an unreachable host, 1 cut off from its replica)"},
+		{outage{Guest: "a", way: downLost, Certain: true}, "a is down (lost); b may be down (on an unreachable host)"},
+		{outage{Guest: "b", way: downLost, Certain: true}, "2 guests are down (2 lost)"},
+		{outage{Guest: "c", way: downRecovering, Certain: true}, "3 guests are down (2 lost, 1 recovering)"},
+		{outage{Guest: "d", way: downWaiting, Certain: true}, "4 guests are down (2 lost, 1 waiting, 1 recovering)"},
+		{outage{Guest: "c", way: downAfterStart, Certain: true}, "4 guests are down (2 lost, 1 waiting, 1 failed to start)"},
 	} {
-		if all[step.Guest] = step.Outage; all.String() != step.want {
+		if all[step.Guest] = step.outage; all.String() != step.want {
 			t.Errorf("got %q, want %q", all, step.want)
 		}
 	}
@@ -122,6 +122,20 @@ func TestHealthOpensWithOutages(t *testing.T) {
 	}
 	if h, _ := evaluated(s).Health("a"); strings.Contains(h.Text, "down") {
 		t.Errorf("got %q, want nothing about other guests", h.Text)
+	}
+
+	assessed := evaluated(s)
+	assessed.Assess()
+	for guest, want := range map[string]string{
+		"": "z is down (lost); g may be down (on an unreachable host)", "z": "z is down (lost)", "a": "", "unknown": "",
+		"g": "g may be down (on an unreachable host)",
+	} {
+		if got := assessed.Outage(guest); got != want || (Status{}).Outage(guest) != "" {
+			t.Errorf("%q: got the outage %q, want %q", guest, got, want)
+		}
+	}
+	if c := assessed.Conditions(); c.Compare("z", "g") >= 0 || c.Compare("g", "a") >= 0 || assessed.LastKnown("z").Verdict.Blocked {
+		t.Errorf("got %v, want the order z, g, a, and that z is not blocked", c)
 	}
 
 	s.Protections[0].Phase = core.Protected
@@ -177,9 +191,9 @@ func TestBlockedOutput(t *testing.T) {
 		c.order.Domain = "g"
 		all := outageCase{phase: c.phase, primary: c.primary, backup: c.backup, change: func(s *Status) {
 			s.Leader, s.Protections[0].Order = c.leader, c.order
-		}}.status().Outages("")
+		}}.status().findOutages("")
 		o, listed := all["g"]
-		if listed != (c.want != "") || o.Blocked() != listed || o.Certain || !strings.HasSuffix(o.Why, c.want) {
+		if listed != (c.want != "") || o.verdict(GuestVerdict{}, guestReasons{}).Blocked != listed || o.Certain || !strings.HasSuffix(o.Why, c.want) {
 			t.Errorf("%s: got %+v, want the reason %q", name, all, c.want)
 		}
 		if all["h"] = o; listed && all.String() != "2 guests may be down (2 output blocked)" {
@@ -191,7 +205,7 @@ func TestBlockedOutput(t *testing.T) {
 func TestRoutineStepHidesNoFailedStart(t *testing.T) {
 	s := outageCase{phase: core.Off, primary: "alive", backup: "alive"}.status()
 	s.Problems = []Problem{{Kind: problem.SingleCopy, Guest: "g", Routine: true}, {Kind: problem.StartFailed, Guest: "g", Cause: "no bridge"}}
-	if got := s.Outages("")["g"]; got.Why != "no bridge" {
+	if got := s.findOutages("")["g"]; got.Why != "no bridge" {
 		t.Errorf("got %+v, want the failed start", got)
 	}
 }

@@ -41,11 +41,11 @@ func toneOfProblem(p Problem) Tone {
 }
 
 // summarize needs the verdicts of the guests.
-func (s *Status) summarize(down Outages) *Summary {
+func (s *Status) summarize(down outages) *Summary {
 	sum := &Summary{
 		Healthy: true, Tone: ToneQuiet, Outage: down.String(), Guests: len(s.Protections), Counts: map[GuestCondition]int{},
 	}
-	for _, group := range problem.Groups(down.First(s.Problems)) {
+	for _, group := range problem.Groups(down.conditions().First(s.Problems)) {
 		sum.Findings = append(sum.Findings, Finding{group[0], toneOfProblem(group[0]), problem.Others(group)})
 		sum.Healthy = sum.Healthy && group[0].Advisory
 	}

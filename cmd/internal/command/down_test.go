@@ -23,10 +23,6 @@ func TestWarnIfDown(t *testing.T) {
 		var errOut strings.Builder
 		a := &App{URL: n.URL, ErrOut: &errOut}
 		n.Answers["GET /v1/status"] = []any{c.status}
-		_, fails := c.status.(error)
-		if _, err := a.Outages(t.Context(), c.guest); (err != nil) != fails {
-			t.Errorf("%+v: got the error %v", c, err)
-		}
 		if a.WarnIfDown(t.Context(), c.guest); errOut.String() != c.want {
 			t.Errorf("%+v: got %q", c, &errOut)
 		}

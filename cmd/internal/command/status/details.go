@@ -36,8 +36,11 @@ func describeCheckpoints(p apiv1.ProtectionStatus) string {
 // rows. An optional row is omitted if its value is empty. Scripts read the wide form, so it keeps the phase during an
 // outage, unless the guest is waiting.
 func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide bool) {
-	down := s.Outages(p.Domain)
-	showDown(w, down)
+	showDown(w, p.Verdict.Outage(p.Domain))
+	reason := p.Reason
+	if p.Verdict.Down() {
+		reason = cmp.Or(p.Verdict.Why, reason)
+	}
 	phase, duration := p.Verdict.Text, lasting(p.Verdict)
 	if wide && p.Waiting == "" {
 		phase, duration = widePhase(p), command.Since(p.Since)
@@ -51,7 +54,7 @@ func showDetails(w io.Writer, p apiv1.ProtectionStatus, s apiv1.Status, wide boo
 	}
 	rows := [][]string{
 		{"UUID", p.UUID}, {"primary", p.Primary}, {"backup", backup}, {"phase", phase},
-		{"reason", cmp.Or(down[p.Domain].Why, p.Reason)}, {"generation", fmt.Sprint(p.Generation)},
+		{"reason", reason}, {"generation", fmt.Sprint(p.Generation)},
 	}
 	if !p.Function {
 		rows = append(rows,

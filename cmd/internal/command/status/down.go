@@ -10,9 +10,9 @@ import (
 )
 
 // showDown prints which guests are down, if any are.
-func showDown(w io.Writer, down apiv1.Outages) {
-	if len(down) > 0 {
-		fmt.Fprintln(w, "warning:", command.SingleLine(down.String()))
+func showDown(w io.Writer, outage string) {
+	if outage != "" {
+		fmt.Fprintln(w, "warning:", command.SingleLine(outage))
 	}
 }
 

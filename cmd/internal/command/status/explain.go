@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -43,7 +42,7 @@ func (a *app) explainGuest(ctx context.Context, guest string) error {
 		if err != nil {
 			a.Warnf("cannot tell whether %s is down: %v", e.Domain, err)
 		}
-		showExplanation(w, e, s.Outages(e.Domain))
+		showExplanation(w, e, s.LastKnown(e.Domain))
 	})
 }
 
@@ -52,9 +51,8 @@ func (a *app) explainGuest(ctx context.Context, guest string) error {
 func (a *app) explainCluster(ctx context.Context) error {
 	if s, err := a.Status(ctx); err == nil {
 		a.PrintText(func(w io.Writer) {
-			down := s.Outages("")
-			showDown(w, down)
-			showProblems(w, apiv1.GroupProblems(down.First(s.Problems)))
+			showDown(w, s.Outage(""))
+			showProblems(w, apiv1.GroupProblems(s.Conditions().First(s.Problems)))
 		})
 	} else {
 		a.Warnf("cannot list the problems: %v", err)
@@ -106,26 +104,26 @@ func showHostFailures(w io.Writer, hosts []core.HostDeath) {
 }
 
 // headline returns the first line of an explanation, and the reason for that state.
-func headline(e core.Explanation, down apiv1.Outages) (line, reason string) {
-	o, isDown := down[e.Domain]
+func headline(e core.Explanation, p apiv1.ProtectionStatus) (line, reason string) {
+	v := p.Verdict
 	switch {
-	case !isDown && e.Stale:
+	case !v.Down() && e.Stale:
 		return fmt.Sprintf("%s was last known to be %s", e.Domain, e.Phase), e.Because
-	case !isDown:
+	case !v.Down():
 		return fmt.Sprintf("%s has been %s for %s", e.Domain, e.Phase, command.Since(e.Since)), e.Because
-	case o.Certain && !o.Since.IsZero():
-		line = fmt.Sprintf("%s has been %s for %s", e.Domain, o.State(), command.Since(o.Since))
+	case v.Condition == apiv1.GuestDown && !v.Since.IsZero():
+		line = fmt.Sprintf("%s has been %s for %s", e.Domain, v.Text, command.Since(v.Since))
 	default:
-		line = o.String()
+		line = v.Outage(e.Domain)
 	}
-	if strings.Contains(e.Next, o.Why) {
+	if p.Waiting != "" || p.Phase == core.Off { // The next step names the wait, or why the start has failed.
 		return line, ""
 	}
-	return line, o.Why
+	return line, v.Why
 }
 
-func showExplanation(w io.Writer, e core.Explanation, down apiv1.Outages) {
-	line, reason := headline(e, down)
+func showExplanation(w io.Writer, e core.Explanation, p apiv1.ProtectionStatus) {
+	line, reason := headline(e, p)
 	fmt.Fprint(w, line)
 	if reason != "" {
 		fmt.Fprintf(w, "\nReason: %s", reason)
@@ -136,7 +134,7 @@ func showExplanation(w io.Writer, e core.Explanation, down apiv1.Outages) {
 
 	fmt.Fprintf(w, "\nNext step: %s\n\n", e.Next)
 	showProblems(w, e.Problems)
-	if len(e.IfDead) > 0 && !down[e.Domain].Certain { // A forecast is of no use while the guest is down.
+	if len(e.IfDead) > 0 && p.Verdict.Condition != apiv1.GuestDown { // A forecast is of no use while the guest is down.
 		fmt.Fprintln(w, "If a host fails now:")
 		for _, d := range e.IfDead {
 			fmt.Fprintf(w, "  %-12s  %s\n", d.Node, d.Outcome)

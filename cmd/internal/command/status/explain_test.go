@@ -40,7 +40,7 @@ func TestExplainAsJSONNeedsNoStatus(t *testing.T) {
 func TestExplainShowsPlannedMoves(t *testing.T) {
 	var out strings.Builder
 	moved := core.Event{Kind: core.FailOver, Node: "h1", Target: "h2", Trigger: core.Trigger{Kind: core.TriggerPlanned}}
-	showExplanation(&out, core.Explanation{Domain: "web1", Events: []core.Event{moved}}, nil)
+	showExplanation(&out, core.Explanation{Domain: "web1", Events: []core.Event{moved}}, apiv1.ProtectionStatus{})
 	if want := "planned-move   h1 -> h2"; !strings.Contains(out.String(), want) {
 		t.Errorf("got %q, want %q", &out, want)
 	}

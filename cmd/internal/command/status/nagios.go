@@ -71,11 +71,13 @@ func (a *app) nagiosResult(ctx context.Context, domain string) (code int, h apiv
 		return 0, h, err
 	}
 	h, err = s.Health(domain)
-	down := s.Outages(domain)
+	isDown := func(p apiv1.ProtectionStatus) bool {
+		return (domain == "" || p.Domain == domain) && p.Verdict.Condition == apiv1.GuestDown
+	}
 	switch {
-	case slices.ContainsFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return down[p.Domain].Certain }):
+	case slices.ContainsFunc(s.Protections, isDown):
 		code = nagiosCritical
-	case len(down) > 0, s.Leader == "", s.Stale != nil, s.Known() != nil:
+	case s.Outage(domain) != "", s.Leader == "", s.Stale != nil, s.Known() != nil:
 		code = nagiosUnknown
 	case !h.OK:
 		code = nagiosWarning

@@ -16,8 +16,8 @@ import (
 
 // showOverview prints the cluster's warnings, the table of guests, and notes that explain the table.
 func showOverview(w io.Writer, s statusResult, wide bool) {
-	down := s.Outages("")
-	showDown(w, down)
+	conditions := s.Conditions()
+	showDown(w, s.Outage(""))
 	showWarnings(w, s.Status)
 	head := "GUEST\tPRIMARY\tBACKUP\tPHASE\tMODE\tFOR"
 	if wide {
@@ -25,12 +25,12 @@ func showOverview(w io.Writer, s statusResult, wide bool) {
 	}
 
 	var rows [][]string
-	notes := down.First(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
-	downFirst := func(a, b apiv1.ProtectionStatus) int { return down.Compare(a.Domain, b.Domain) }
+	notes := conditions.First(slices.DeleteFunc(slices.Clone(s.Problems), concernsCluster))
+	downFirst := func(a, b apiv1.ProtectionStatus) int { return conditions.Compare(a.Domain, b.Domain) }
 	for _, p := range slices.SortedStableFunc(slices.Values(s.Protections), downFirst) {
 		rows = append(rows, guestRow(p, wide))
-		if o := down[p.Domain]; o.Blocked() { // No problem says why.
-			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: p.Domain + ": " + o.Why, Advice: p.Verdict.Next})
+		if v := p.Verdict; v.Blocked { // No problem says why.
+			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: p.Domain + ": " + v.Why, Advice: v.Next})
 		}
 		for _, note := range guestNotes(s.Status, p) {
 			notes = append(notes, apiv1.Problem{Guest: p.Domain, Message: note})

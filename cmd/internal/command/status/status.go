@@ -131,16 +131,16 @@ func (a *app) showStatus(cmd *cobra.Command, args []string, watch, all bool) err
 
 // lastKnown finds a protected guest, even in a status that may be out of date.
 func lastKnown(s apiv1.Status, guest string) (apiv1.ProtectionStatus, error) {
-	i := slices.IndexFunc(s.Protections, func(p apiv1.ProtectionStatus) bool { return p.Domain == guest })
+	p := s.LastKnown(guest)
 	switch {
 	case s.Stale == nil:
 		return s.Guest(guest)
-	case i < 0:
-		return apiv1.ProtectionStatus{}, apiv1.Failure(apiv1.CodeUnreachable,
+	case p.Domain == "":
+		return p, apiv1.Failure(apiv1.CodeUnreachable,
 			"run hamgr status for the last known state",
 			"cannot tell whether %s is protected: %s", guest, s.Stale.Reason)
 	}
-	return s.Protections[i], nil
+	return p, nil
 }
 
 // showYAML implements hamgr status -o yaml. guests is empty, or names the one guest to show.
