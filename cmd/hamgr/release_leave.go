@@ -21,7 +21,7 @@ const leaveRetry = 500 * time.Millisecond
 func (r *releaser) warnAboutCopies(s apiv1.Status) {
 	for _, p := range s.Protections {
 		alive := slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
-			return n.Name == p.Primary && n.State == "alive"
+			return n.Name == p.Primary && n.State == apiv1.NodeAlive
 		})
 		if what := p.NeedsCopyOn(s.Node, alive); what != "" {
 			fmt.Fprintf(r.app.ErrOut, "warning: this host holds %s. Its files stay in %s, but the cluster cannot use "+

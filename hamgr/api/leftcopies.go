@@ -18,7 +18,7 @@ const copiesTimeout = 5 * time.Second
 // these are terminated: libvirt would shut such a copy down as if it were the guest, and might start it again at boot.
 // A host that is down has no copies.
 func (s *Server) copiesOn(node string, st apiv1.Status) []string {
-	down := func(n apiv1.NodeStatus) bool { return n.Name == node && n.State != alive && n.State != unknown }
+	down := func(n apiv1.NodeStatus) bool { return n.Name == node && n.IsDown() }
 	if slices.ContainsFunc(st.Nodes, down) {
 		return nil
 	}

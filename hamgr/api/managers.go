@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hamgr/hamgr/detector"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/cluster"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -194,7 +193,7 @@ func (s *Server) releaseVote(r *http.Request, name string) error {
 // isDown reports whether a node's hamgr is known not to respond.
 func (s *Server) isDown(name string) bool {
 	state := s.stateOf(name)
-	return state == silent || state == string(detector.ProcessDown)
+	return state == silent || state == apiv1.NodeProcessDown
 }
 
 // removeManager takes a node's vote away, on the leader. If the leader itself is to be removed,
@@ -269,7 +268,7 @@ func unknownNode(name string) error {
 	return apiv1.Failure(apiv1.CodeNotFound, "see hamgr node list", "no node %q", name).About(name)
 }
 
-func (s *Server) stateOf(name string) string {
+func (s *Server) stateOf(name string) apiv1.NodeState {
 	if name == s.Node {
 		return alive
 	}

@@ -174,7 +174,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		gauge(drainedDesc, yes(n.Drained || n.Leaving), n.Name)
 		gauge(reportedDesc, yes(n.Reported), n.Name)
 		gauge(versionDesc, 1, n.Name, n.Version)
-		if n.State == unknown {
+		if n.State == apiv1.NodeUnknown {
 			continue
 		}
 		gauge(nodeDesc, yes(n.State == alive), n.Name)

@@ -19,7 +19,7 @@ func (l NodeLiveness) reachable() bool {
 
 // NodeLiveness is what the detector knows of a node.
 type NodeLiveness struct {
-	State     string    // alive, silent, deaf, second-path, process-down
+	State     apiv1.NodeState
 	LastHeard time.Time // its last heartbeat; zero if not known
 
 	Suspicions uint64 // how often this node has begun to suspect it
@@ -33,10 +33,8 @@ type PeerNetworks struct {
 
 // The states that the server knows by name.
 const (
-	alive  = "alive"
-	silent = "silent"
-	// unknown is a host that this one does not listen to: hosts that are no managers hear the managers alone.
-	unknown = "unknown"
+	alive  = apiv1.NodeAlive
+	silent = apiv1.NodeSilent
 )
 
 // Cluster is what the server needs of the managers.

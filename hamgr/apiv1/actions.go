@@ -51,7 +51,7 @@ func (s *Status) newOfferer() *offerer {
 	o.State = core.State{Nodes: map[string]core.Node{}, Parts: map[string][]core.PartRecord{}}
 	for _, n := range s.Nodes {
 		o.nodes[n.Name], o.State.Nodes[n.Name] = n, n.Node
-		if n.Usable() && !n.isDown() {
+		if n.Usable() && !n.IsDown() {
 			o.available = append(o.available, n.Name)
 		}
 		// Each guest's rules read all parts of its hosts, and each of its volumes may be one.
@@ -59,11 +59,11 @@ func (s *Status) newOfferer() *offerer {
 			return r.Kind == core.StoragePart && r.Health == core.HealthOK && !r.Shared
 		})
 	}
-	o.StateOf = func(host string) string {
-		if n, known := o.nodes[host]; known && n.isDown() {
+	o.StateOf = func(host string) NodeState {
+		if n, known := o.nodes[host]; known && n.IsDown() {
 			return n.State
 		}
-		return "alive" // A host that the responding node does not monitor is no obstacle.
+		return NodeAlive // A host that the responding node does not monitor is no obstacle.
 	}
 	o.Dead = func(host string) (bool, string) {
 		if n := o.nodes[host]; ofState[n.State].Down {
@@ -71,7 +71,7 @@ func (s *Status) newOfferer() *offerer {
 		}
 		return false, ""
 	}
-	o.Responds = func(host string) bool { return o.nodes[host].State != "silent" }
+	o.Responds = func(host string) bool { return o.nodes[host].State != NodeSilent }
 
 	switch {
 	case s.ReadOnly:
@@ -206,7 +206,7 @@ func (o *offerer) forHost(n NodeStatus) (a HostActions) {
 
 // Unavailable says why a host takes no guests even if it is not drained, or returns "".
 func (n NodeStatus) Unavailable() string {
-	if !n.isDown() {
+	if !n.IsDown() {
 		return ""
 	}
 	return n.Name + " is " + n.Condition() + ", and takes no guests until that is fixed"

@@ -75,7 +75,7 @@ func (s Status) leftOn(node string, stops bool) (left []string, moves bool) {
 		}
 	}
 	others := slices.DeleteFunc(slices.Clone(s.Nodes), func(n NodeStatus) bool {
-		return n.Name == node || n.State != "alive" || !n.Usable()
+		return n.Name == node || n.State != NodeAlive || !n.Usable()
 	})
 	if stops && s.Leader == node && slices.ContainsFunc(others, func(n NodeStatus) bool { return n.Manager }) {
 		left, moves = append(left, "transferring cluster leadership"), true

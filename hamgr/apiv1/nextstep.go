@@ -75,7 +75,7 @@ func fatalFailure(l core.Limit) string {
 func (s Status) withReplacement(remedy string) string {
 	var down []string
 	for _, n := range s.Nodes {
-		if n.Manager && n.isDown() {
+		if n.Manager && n.IsDown() {
 			down = append(down, n.Name)
 		}
 	}

@@ -71,13 +71,13 @@ func (s Status) findOutages(domain string) outages {
 			if p.Phase != core.Off { // Its phase is older than the failure.
 				o.Since = primary.missingSince()
 			}
-		case p.Phase != core.Off && primary.State == "silent": // Only this node's link to the host may have failed.
+		case p.Phase != core.Off && primary.State == NodeSilent: // Only this node's link to the host may have failed.
 			o = s.outageBehind(p, primary, downWithHost)
-		case p.Phase == core.Protected && s.Leader == "" && backup.State == "silent": // No leader can let it run solo.
+		case p.Phase == core.Protected && s.Leader == "" && backup.State == NodeSilent: // No leader can let it run solo.
 			o = s.outageBehind(p, backup, downWithReplica)
 		case p.Phase == core.Recovering && routine[p.Domain]: // It was off, and its start is no outage.
 		case p.Phase == core.Recovering: // A host whose daemon has stopped may have started the guest before that.
-			o.way, o.Certain = downRecovering, current && primary.State != "process-down"
+			o.way, o.Certain = downRecovering, current && primary.State != NodeProcessDown
 		case failedStarts[p.Domain] != "":
 			o.way, o.Why = downAfterStart, failedStarts[p.Domain]
 		default:
@@ -111,10 +111,10 @@ func (s Status) blockedOutput(p core.Protection, primary, backup NodeStatus) out
 		return o
 	}
 	switch commits, lease := p.OutputNeedsCommits(), p.OutputNeedsLease(); {
-	case primary.State == "process-down" && (commits || lease):
+	case primary.State == NodeProcessDown && (commits || lease):
 		return waitsFor(primary)
 	case s.Leader != "": // It renews the lease, and lets the guest run without its backup host.
-	case backup.State == "process-down" && commits:
+	case backup.State == NodeProcessDown && commits:
 		return waitsFor(backup)
 	case lease:
 		o.Why = "its output needs a lease, which " + p.Primary + " cannot renew without a leader"
@@ -126,7 +126,7 @@ func (s Status) blockedOutput(p core.Protection, primary, backup NodeStatus) out
 
 // missingSince returns the time of the last heartbeat from a node that has stopped sending them, or the zero time.
 func (n NodeStatus) missingSince() time.Time {
-	if n.LastHeardMS == nil || n.State != "silent" && n.State != "process-down" {
+	if n.LastHeardMS == nil || n.State != NodeSilent && n.State != NodeProcessDown {
 		return time.Time{}
 	}
 	return time.Now().Add(-time.Duration(*n.LastHeardMS) * time.Millisecond)

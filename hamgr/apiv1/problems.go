@@ -19,7 +19,7 @@ const goneAfter = 10 * time.Minute
 
 // staysDown reports whether a node has been unreachable for long, or ever since the responding daemon started.
 func (n NodeStatus) staysDown() bool {
-	return n.State == "silent" && (n.LastHeardMS == nil || *n.LastHeardMS >= goneAfter.Milliseconds())
+	return n.State == NodeSilent && (n.LastHeardMS == nil || *n.LastHeardMS >= goneAfter.Milliseconds())
 }
 
 // Evaluate returns the value for Status.Problems. state is the cluster state from which the status was made.
@@ -39,7 +39,7 @@ func (s Status) Evaluate(state core.State, now time.Time) []Problem {
 		f.NoLeader = "the cluster has no leader"
 	}
 	for _, n := range s.Nodes {
-		if n.isDown() {
+		if n.IsDown() {
 			f.Down[n.Name] = n.Condition()
 			f.Gone[n.Name] = n.staysDown() && s.Leader != "" // Its replacement needs a leader.
 		}

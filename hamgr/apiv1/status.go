@@ -3,17 +3,32 @@ package apiv1
 import (
 	"time"
 
+	"github.com/hamgr/hamgr/detector/judge"
 	"github.com/hamgr/hamgr/hamgr/core"
+)
+
+// NodeState is what the responding node's failure detector makes of a node. It is an alias, because other programs use
+// NodeStatus.State as a string.
+type NodeState = string
+
+// The states of a node.
+const (
+	NodeAlive       = NodeState(judge.Alive)
+	NodeSilent      = NodeState(judge.Silent)
+	NodeDeaf        = NodeState(judge.Deaf)
+	NodeSecondPath  = NodeState(judge.SecondPath)
+	NodeProcessDown = NodeState(judge.ProcessDown)
+	NodeUnknown     = NodeState("unknown") // it is not monitored: a node that is no manager hears only the managers
 )
 
 // NodeStatus is a node with its health, as the responding node sees it.
 type NodeStatus struct {
 	core.Node
-	Manager     bool   `json:"manager"`
-	State       string `json:"state"` // alive, silent, deaf, second-path, process-down, unknown
-	LastHeardMS *int64 `json:"last_heard_ms,omitempty"`
-	Leader      bool   `json:"leader,omitempty"`
-	Suspicions  uint64 `json:"suspicions"` // how often the responding node has suspected it
+	Manager     bool      `json:"manager"`
+	State       NodeState `json:"state"` // alive, silent, deaf, second-path, process-down, unknown
+	LastHeardMS *int64    `json:"last_heard_ms,omitempty"`
+	Leader      bool      `json:"leader,omitempty"`
+	Suspicions  uint64    `json:"suspicions"` // how often the responding node has suspected it
 	// Faulty lists the kinds of the node's parts that are full, stalled or failed. Status.Parts has the details.
 	Faulty []core.PartKind `json:"faulty,omitempty"`
 	// StoppedLeft names the guests that are off, and that its drain has yet to move or to copy.
@@ -150,6 +165,5 @@ func (s Status) Known() error {
 	return Failure(CodeUnreachable, "try again in a moment", "hamgr on %s has not loaded the cluster state yet", s.Node)
 }
 
-// isDown reports whether the node is known to have a fault. The state "unknown" only means that the responding node
-// does not monitor it.
-func (n NodeStatus) isDown() bool { return n.State != "alive" && n.State != "unknown" }
+// IsDown reports whether the node is known to have a fault.
+func (n NodeStatus) IsDown() bool { return n.State != NodeAlive && n.State != NodeUnknown }

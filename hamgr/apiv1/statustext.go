@@ -21,15 +21,15 @@ func (k KeptDisks) String() string {
 // Condition describes the node's State in words that complete the sentence "h2 is ...".
 func (n NodeStatus) Condition() string {
 	switch n.State {
-	case "alive":
+	case NodeAlive:
 		return "up"
-	case "silent":
+	case NodeSilent:
 		return "unreachable"
-	case "deaf":
+	case NodeDeaf:
 		return "not receiving heartbeats"
-	case "second-path":
+	case NodeSecondPath:
 		return "reachable only on its second network"
-	case "process-down":
+	case NodeProcessDown:
 		return "up, but its hamgr daemon is not running"
 	}
 	return n.State

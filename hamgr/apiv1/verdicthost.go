@@ -41,11 +41,11 @@ type HostVerdict struct {
 }
 
 // ofState has the verdict for each NodeStatus.State that is a fault.
-var ofState = map[string]HostVerdict{
-	"silent":       {Condition: HostUnreachable, Text: "unreachable", Tone: ToneBad, Down: true},
-	"process-down": {Condition: HostDaemonDown, Text: "daemon down", Tone: ToneBad, Down: true},
-	"deaf":         {Condition: HostIsolated, Text: "isolated", Tone: ToneBad, Down: true},
-	"second-path":  {Condition: HostSecondNetwork, Text: "second network only", Tone: ToneWarn},
+var ofState = map[NodeState]HostVerdict{
+	NodeSilent:      {Condition: HostUnreachable, Text: "unreachable", Tone: ToneBad, Down: true},
+	NodeProcessDown: {Condition: HostDaemonDown, Text: "daemon down", Tone: ToneBad, Down: true},
+	NodeDeaf:        {Condition: HostIsolated, Text: "isolated", Tone: ToneBad, Down: true},
+	NodeSecondPath:  {Condition: HostSecondNetwork, Text: "second network only", Tone: ToneWarn},
 }
 
 var partNames = map[core.PartKind]string{
@@ -115,7 +115,7 @@ func (s *Status) judgeHost(n NodeStatus) HostVerdict {
 	case n.Drained:
 		also(HostDrained, "drained", ToneQuiet)
 	case v.Condition != "":
-	case n.State == "alive":
+	case n.State == NodeAlive:
 		also(HostUp, "up", ToneGood)
 	default:
 		also(HostUnknown, "unknown", ToneQuiet)

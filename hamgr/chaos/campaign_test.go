@@ -32,7 +32,7 @@ func newFake() *fake {
 	f.status = apiv1.Status{Node: "h3", Leader: "h1", Index: 7}
 	for _, n := range []string{"h1", "h2", "h3"} {
 		f.status.Nodes = append(f.status.Nodes, apiv1.NodeStatus{
-			Node: core.Node{Name: n, RunID: "1"}, Manager: true, State: alive,
+			Node: core.Node{Name: n, RunID: "1"}, Manager: true, State: apiv1.NodeAlive,
 		})
 		f.hosts[n] = apiv1.Chaos{Node: n}
 		f.deaths = append(f.deaths, core.HostDeath{Node: n})

@@ -11,8 +11,6 @@ import (
 	"github.com/hamgr/hamgr/internal/shell"
 )
 
-const alive = "alive"
-
 // unhealthy returns why it is not safe to inject a fault now, or "" if it is.
 func unhealthy(s apiv1.Status, guests []string) string {
 	if err := s.Known(); err != nil {
@@ -24,7 +22,7 @@ func unhealthy(s apiv1.Status, guests []string) string {
 
 	for _, n := range s.Nodes {
 		switch {
-		case n.State != alive:
+		case n.State != apiv1.NodeAlive:
 			return n.Name + " is " + n.State
 		case n.Leaving:
 			return n.Name + " is shutting down or has not come back yet"
@@ -140,7 +138,7 @@ func (v view) refuseHost(n apiv1.NodeStatus, s Step, o Options) *refusal {
 	for _, m := range v.Nodes {
 		if m.Manager {
 			managers++
-			if m.State == alive && m.Name != n.Name && (core.State{Parts: v.Parts}).StoresLog(m.Name) {
+			if m.State == apiv1.NodeAlive && m.Name != n.Name && (core.State{Parts: v.Parts}).StoresLog(m.Name) {
 				left++
 			}
 		}

@@ -46,7 +46,15 @@ func TestWhatOutputWaitsFor(t *testing.T) {
 
 func TestHostThatRunsNothingRepeatsNoPackets(t *testing.T) {
 	p := Protection{Order: Order{Mode: Buffer}, Owner: Owner{Primary: "h1", Backup: "h2", Phase: Protected}}
-	want := describeOutcome(p, p, "h3")
+	want, _ := describeOutcome(p, p, "h3")
 	p.Unbuffered = []string{"bfd"}
-	wantEqual(t, "the outcome", describeOutcome(p, p, "h3"), want)
+	got, _ := describeOutcome(p, p, "h3")
+	wantEqual(t, "the outcome", got, want)
+}
+
+func TestBriefOutcomeOmitsTheNextBackupHost(t *testing.T) {
+	for want, edits := range map[string][]edit{"continues on h2 with no data loss": nil, "": {withUnfitH3}} {
+		s := situationAfter(t, edits...)
+		wantEqual(t, "after the failure of h1", IfHostsDie(s.State, s.View)[0].Guests[0].Brief, want)
+	}
 }

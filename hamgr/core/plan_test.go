@@ -263,7 +263,8 @@ func ringCluster(guests int) (State, View) {
 }
 
 var plannedWorkloads = map[string]func(State, View){
-	"drain": func(s State, v View) { NewPlanner(s, v).Drain(Node{Name: "h9"}) },
+	"drain":          func(s State, v View) { NewPlanner(s, v).Drain(Node{Name: "h9"}) },
+	"reported drain": func(s State, v View) { WhyNotDrained(s, v, "h9") },
 	"stuck drain": func(s State, v View) {
 		v.Unfit = func(Protection, string) (string, bool) { return "no space", true }
 		NewPlanner(s, v).Drain(Node{Name: "h9"})
@@ -372,4 +373,14 @@ func TestWhyNotDrained(t *testing.T) {
 			wantEqual(t, name+": the state was changed", s.Nodes[host].Drained || len(s.Reports) > 0, false)
 		}
 	}
+}
+
+func TestReportWaitsForNoTestStart(t *testing.T) {
+	s, v := ringCluster(10)
+	applyInPlace(&s, Command{Kind: Drain, Node: &Node{Name: "h2"}})
+	v.Tested = func(p Protection, host string) bool {
+		t.Errorf("got a test start of %s on %s", p.Domain, host)
+		return true
+	}
+	wantEqual(t, "the obstacle", WhyNotDrained(s, v, "h9"), "")
 }

@@ -49,3 +49,10 @@ func TestManagerWithoutItsLogIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+func TestAdviceWithoutAQuorumNeedsNoLeader(t *testing.T) {
+	s := situationAfter(t)
+	s.Managers, s.AutoManagers = map[string]string{"h1": "", "h2": ""}, false
+	wantEqual(t, "with a quorum", strings.Contains(quorumAdvice(s.State, s.View), "manager auto"), true)
+	wantEqual(t, "without one", quorumAdvice(s.State, s.without("h2")), "start h2")
+}

@@ -32,7 +32,7 @@ func (a *App) Inventory(ctx context.Context) (inv Inventory, err error) {
 	inv.Guests = slices.Concat(guestNames(all), s.ScaleGroups, ProtectedNames(s.Protections))
 	for _, n := range s.Nodes {
 		inv.hosts = append(inv.hosts, n.Name)
-		if !n.Witness && n.State != "alive" && n.State != "unknown" {
+		if !n.Witness && n.IsDown() {
 			inv.unreachable = append(inv.unreachable, n.Name)
 		}
 	}

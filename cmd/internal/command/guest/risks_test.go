@@ -56,6 +56,13 @@ func TestTerminalAsksForConsent(t *testing.T) {
 	}
 }
 
+func TestRefusalWithoutARemedyKeepsItsAdvice(t *testing.T) {
+	got := acceptInFile(&apiv1.Error{Advice: "fix it", Accept: "clock"}, "web1").Advice
+	if want := "fix it; or, to accept this, add accept: [clock] to the options of web1"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestRefusedModeSaysHowToConsent(t *testing.T) {
 	refusal := &apiv1.Error{Code: apiv1.CodeRefused, Advice: "fix it, or accept it", Remedy: "fix it", Accept: "clock"}
 	root := (&command.App{}).Root(AllCommands)

@@ -33,7 +33,7 @@ func gettingReplica(p apiv1.ProtectionStatus) bool {
 // mayGetReplica reports whether a guest runs without a replica (solo), and some host could still hold one.
 func mayGetReplica(s apiv1.Status, p apiv1.ProtectionStatus) bool {
 	return p.Phase == core.Solo && slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool {
-		return n.Usable() && n.Name != p.Primary && n.State != "silent"
+		return n.Usable() && n.Name != p.Primary && n.State != apiv1.NodeSilent
 	})
 }
 

@@ -520,7 +520,7 @@ func (r *powerAll) say(format string, args ...any) {
 func isDown(p apiv1.ProtectionStatus) bool { return p.Phase == core.Off || p.Phase == core.Lost }
 
 func (v siteView) hostIsUp(name string) bool {
-	return slices.ContainsFunc(v.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == name && n.State == "alive" })
+	return slices.ContainsFunc(v.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == name && n.State == apiv1.NodeAlive })
 }
 
 // runs reports whether libvirt confirms that the guest runs. After a boot of all hosts, its phase is outdated at first.

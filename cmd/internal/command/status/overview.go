@@ -139,7 +139,7 @@ func guestNotes(s apiv1.Status, p apiv1.ProtectionStatus) (notes []string) {
 
 // ifHostFails returns the condition under which the advice for a guest that is off applies.
 func ifHostFails(s apiv1.Status, host string) string {
-	if slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host && n.State == "silent" }) {
+	if slices.ContainsFunc(s.Nodes, func(n apiv1.NodeStatus) bool { return n.Name == host && n.State == apiv1.NodeSilent }) {
 		return "if " + host + " stays down"
 	}
 	return "if " + host + " fails"
