@@ -24,10 +24,8 @@ func (s Status) Guest(domain string) (ProtectionStatus, error) {
 	if err := s.Known(); err != nil {
 		return ProtectionStatus{}, err
 	}
-	for _, p := range s.Protections {
-		if p.Domain == domain {
-			return p, nil
-		}
+	if p := s.LastKnown(domain); p.Domain != "" {
+		return p, nil
 	}
 
 	for _, o := range s.OlderDisks {

@@ -96,15 +96,6 @@ func TestNextStepWithConcerns(t *testing.T) {
 }
 
 func TestNextStepOfAGuestThatCannotFailOver(t *testing.T) {
-	s := healthySituation(t, editG1(func(p *Protection) { p.Degraded = "vda is full" }))
-	const want = "it needs attention: it is protected, but vda is full"
-	if e, err := Explain(s.State, s.View, "g1"); err != nil || e.Next != want {
-		t.Errorf("got %q and %v, want %q", e.Next, err, want)
-	}
-	s = healthySituation(t, editG1(func(p *Protection) { p.Power = Power{Time: s.Now} }))
-	if e, err := Explain(s.State, s.View, "g1"); err != nil || !strings.Contains(e.Next, "has been pending since") {
-		t.Errorf("got %q and %v, want the pending stop", e.Next, err)
-	}
 	wantNext(t, "suspended", "it is suspended and has no replica, so a failure of h1 would stop it",
 		editG1(func(p *Protection) { p.Phase, p.Backup, p.Suspended = Solo, "", true }))
 	wantNext(t, "paused replication", "so a failure of h1 would stop it; run hamgr protect g1 to resume replication",

@@ -114,6 +114,16 @@ var ConfigPath = config.DefaultPath
 // release was skipped, and the daemon has not been restarted since.
 func (a *App) Status(ctx context.Context) (apiv1.Status, error) { return a.statusFrom(ctx, a.Client()) }
 
+// WarnIfDown warns if a guest is down, or of all guests that are if guest is empty, for commands whose own output would
+// not show it. It ignores errors, because the command's own request reports them.
+func (a *App) WarnIfDown(ctx context.Context, guest string) {
+	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
+	defer cancel()
+	if s, _ := a.Status(ctx); s.Outage(guest) != "" {
+		a.Warnf("%s", s.Outage(guest))
+	}
+}
+
 func (a *App) statusFrom(ctx context.Context, c *client.Client) (apiv1.Status, error) {
 	s, err := c.Status(ctx)
 	tooOld := func(n apiv1.NodeStatus) bool { return n.Name == s.Node && n.RunID != "" && n.Level() < core.MinLevel }

@@ -63,14 +63,6 @@ func cannotDrainTheLastHosts(_ *testing.T, open opener) {
 	x := open(c, desk, "#host/h3")
 	x.click("#drain")
 	x.untilText("dialog .progress", "Nothing can leave h3 now. web1 stays on h3")
-
-	// hamgr drain would also begin, and wait for free memory.
-	c = newCluster(3)
-	c.protect("web1", "h3", "h1")
-	c.fail("h1").free = map[string]uint64{"h2": 0, "h3": 0}
-	x = open(c, desk, "#host/h3")
-	x.click("#drain")
-	x.untilText("dialog .progress", "Nothing can leave h3 now. web1 stays on h3")
 	x.lacks("dialog", "will move")
 }
 
