@@ -60,10 +60,10 @@ func TestNextStepOfAGuestThatIsOff(t *testing.T) {
 func TestNextStepNamesEachFaultOnce(t *testing.T) {
 	isOff := func(p *Protection) { p.Phase, p.Backup, p.Spare = Off, "", Spare{Node: "h2", Complete: true} }
 	for name, change := range map[string]func(*Protection){
-		"a seed":          func(p *Protection) { p.Destination, p.Seed = "h3", SeedState{Host: "h3", Problem: "no space"} },
+		"a seed":          func(p *Protection) { p.Seed = SeedState{Host: "h3", Problem: "no space"} },
 		"a missing image": func(p *Protection) { isOff(p); p.MissingImage, p.OlderDisks = "/a", "no space" },
 	} {
-		s := healthySituation(t, editG1(change), editG1(func(p *Protection) { p.Mismatch = "vda differs" }))
+		s := healthySituation(t, isDrained("h2"), editG1(change), editG1(func(p *Protection) { p.Mismatch = "vda differs" }))
 		e, _ := Explain(s.State, s.View, "g1")
 		if strings.Count(e.Next, "no space") != 1 || strings.Count(e.Next, "vda differs") != 1 {
 			t.Errorf("%s: got %q", name, e.Next)

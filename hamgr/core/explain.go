@@ -31,7 +31,7 @@ type Explanation struct {
 
 	Stale bool `json:"stale,omitempty"` // there is no leader, and this comes from the last known state
 
-	step step
+	next nextText
 }
 
 // NextBackups are the nodes of which an explanation says that they will get a replica.
@@ -58,8 +58,8 @@ func Explain(s State, v View, domain string) (Explanation, error) {
 		return Explanation{}, fmt.Errorf("%w: %q", ErrUnknownDomain, domain)
 	}
 	e := Explanation{Domain: domain, Phase: p.Phase, Since: p.Since, Because: s.Because(p), Events: []Event{}}
-	e.step, e.Wait = nextStep(s, v, p)
-	e.Next = e.step.String()
+	e.next, e.Wait = nextStep(s, v, p)
+	e.Next = e.next.String()
 	if g, number, ok := s.MemberOf(p.UUID); ok {
 		e.Scale = g.explain(number)
 	}
@@ -102,15 +102,15 @@ var storedReasons = map[string]string{
 	"it gets a replica of another kind": "the mode change requires a new replica",
 }
 
-// step has the parts of Explanation.Next.
-type step struct {
+// nextText has the parts of Explanation.Next.
+type nextText struct {
 	text   string   // what the leader does or waits for, or else the guest's state
 	idle   bool     // the leader has no work for the guest
 	faulty bool     // the guest needs attention
 	said   []string // the obstacles and faults that text adds
 }
 
-func (n step) String() string {
+func (n nextText) String() string {
 	switch {
 	case !n.idle:
 		return n.text
@@ -126,7 +126,7 @@ type Concern struct{ What, Remedy string }
 // NextWith returns Next for a guest with these concerns, which only the status knows. They matter only if the leader has
 // no work for the guest. e must be a result of Explain.
 func (e Explanation) NextWith(concerns []Concern) string {
-	n := e.step
+	n := e.next
 	for _, c := range concerns {
 		n.faulty = true
 		if !n.idle || e.Phase == Off || slices.Contains(n.said, c.What) { // An off guest's text has its remedy.
@@ -146,11 +146,11 @@ func (e Explanation) NextWith(concerns []Concern) string {
 }
 
 // nextStep puts the leader's decision about p and the guest's faults into words, and returns what delays the decision.
-func nextStep(s State, v View, p Protection) (step, Wait) {
+func nextStep(s State, v View, p Protection) (nextText, Wait) {
 	next, w := leadersStep(s, v, p)
 	primaryDown, _ := v.Dead(p.Primary)
 	faults, advisesStart := p.ForAdvice(primaryDown).Faults(v.Now), next.idle && p.Phase == Off
-	n := step{text: next.why(), idle: next.idle, faulty: len(faults) > 0 || advisesStart && p.MissingImage != ""}
+	n := nextText{text: next.why(), idle: next.idle, faulty: len(faults) > 0 || advisesStart && p.MissingImage != ""}
 	if pending := p.Power.describe(); pending != "" {
 		n.text, n.said = n.text+but(pending), []string{pending}
 	}
