@@ -3,7 +3,6 @@ package colo
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
