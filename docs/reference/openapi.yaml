@@ -3926,6 +3926,8 @@ components:
           anyOf:
             - $ref: '#/components/schemas/Overhead'
             - type: "null"
+        remedy:
+          type: string
         restored:
           anyOf:
             - $ref: '#/components/schemas/ProtectRequest'
@@ -4364,6 +4366,8 @@ components:
         detail:
           type: string
         message:
+          type: string
+        remedy:
           type: string
         subject:
           type: string
@@ -5052,6 +5056,8 @@ components:
     GuestVerdict:
       properties:
         at_risk:
+          type: boolean
+        blocked:
           type: boolean
         condition:
           description: 'Known values: at-risk, degraded, down, may-be-down, moving, off, paused, protected, seeding, solo, syncing, unprotected.'
@@ -7716,6 +7722,8 @@ components:
     core.GuestDeath:
       properties:
         backup:
+          type: string
+        brief:
           type: string
         domain:
           type: string
