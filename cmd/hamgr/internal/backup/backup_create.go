@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,7 +69,7 @@ func (j *backupJob) createAndPrune(cmd *cobra.Command) (*backupResult, error) {
 
 // mayPrune asks for the guest's mismatch alarm, which a verification or an interrupted backup may have raised.
 func (j *backupJob) mayPrune(ctx context.Context, r *backupResult) bool {
-	p, err := j.protection(ctx)
+	p, err := j.currentProtection(ctx)
 	switch {
 	case err != nil:
 		j.addWarning(r, fmt.Sprintf("nothing is pruned, because the alarms of %s are unknown: %v", j.guest, err))
@@ -78,8 +79,17 @@ func (j *backupJob) mayPrune(ctx context.Context, r *backupResult) bool {
 	return err == nil && p.Mismatch == ""
 }
 
-func (j *backupJob) protection(ctx context.Context) (apiv1.Guest, error) {
-	return client.Get[apiv1.Guest](ctx, j.Client(), command.ProtectionPath(j.guest)+"?brief")
+// currentProtection also fails if the node has no leader, because its answer may then lack a new alarm.
+func (j *backupJob) currentProtection(ctx context.Context) (apiv1.Guest, error) {
+	var stale error
+	c := j.Client()
+	c.OnStale = func(warning string) { stale = errors.New(warning) }
+	p, err := j.protection(ctx, c)
+	return p, cmp.Or(stale, err)
+}
+
+func (j *backupJob) protection(ctx context.Context, c *client.Client) (apiv1.Guest, error) {
+	return client.Get[apiv1.Guest](ctx, c, command.ProtectionPath(j.guest)+"?brief")
 }
 
 func (j *backupJob) create(ctx context.Context) (r backupResult, err error) {
@@ -178,7 +188,7 @@ func (j *backupJob) options(ctx context.Context, parent *archive.Chain, r *backu
 		r.lacksAlarm = j.reportMismatch(ctx, m) != nil
 		j.warn("%s; comparing all blocks of %s", m.Cause, j.guest)
 	}
-	p, err := j.protection(ctx)
+	p, err := j.protection(ctx, j.Client())
 	if err != nil {
 		j.warn("the backup of %s will not contain its options of protection: %v", j.guest, err)
 		return o

@@ -85,11 +85,11 @@ func (j *backupJob) runPrune(cmd *cobra.Command) error {
 func (j *backupJob) checkNoMismatch(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, alarmTimeout)
 	defer cancel()
-	p, err := j.protection(ctx)
+	p, err := j.currentProtection(ctx)
 	switch {
 	case err == nil || command.ExitCode(err) == command.ExitNotFound:
-	case j.URL == "" && command.HasCode(err, apiv1.CodeUnreachable): // Backups are also pruned on machines without a cluster.
-		j.warn("hamgr is not running here, so the alarms of %s are unknown", j.guest)
+	case j.BeforeCluster(err): // Backups are also pruned on a storage server.
+		j.warn("this machine is in no cluster, so the alarms of %s are unknown", j.guest)
 	default:
 		return fmt.Errorf("no backup can be removed while the alarms of %s are unknown: %w", j.guest, err)
 	}

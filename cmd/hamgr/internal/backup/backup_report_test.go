@@ -3,14 +3,18 @@ package backup
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/cmd/internal/command"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 const (
@@ -75,6 +79,9 @@ func TestPruneRefusesWhileAMismatchIsRecordedOrUnknown(t *testing.T) {
 	const prune = "backup prune web1 DIR --keep-last 1"
 	failing := func(code string, status int) string {
 		cluster := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if status == http.StatusOK {
+				w.Header().Set(apiv1.StaleHeader, "h1 has no leader")
+			}
 			w.WriteHeader(status)
 			_ = json.NewEncoder(w).Encode(map[string]any{"error": apiv1.Failure(code, "", "no answer")})
 		}))
@@ -87,16 +94,20 @@ func TestPruneRefusesWhileAMismatchIsRecordedOrUnknown(t *testing.T) {
 	h.want(0, prune, "Removed 0")
 	h.url = failing(apiv1.CodeFailed, http.StatusInternalServerError)
 	h.want(1, prune, "alarms of web1 are unknown")
+	h.url = failing("", http.StatusOK)
+	h.want(1, prune, "alarms of web1 are unknown", "h1 has no leader")
 
-	for url, pruned := range map[string]bool{"": true, "http://127.0.0.1:1": false} { // No daemon is listening.
+	usual, data := command.ConfigPath, t.TempDir()
+	t.Cleanup(func() { command.ConfigPath = usual })
+	command.ConfigPath = data + "/hamgr.yaml"
+	check.Must(t, os.WriteFile(command.ConfigPath, fmt.Appendf(nil, "socket: %s/missing\ndata_dir: %[1]s\nidentity: %[1]s/identity", data), 0o600))
+	for _, want := range []int{0, 5} { // No daemon runs, at first because this machine is in no cluster.
 		var out bytes.Buffer
-		args := []string{"--url=" + url, "backup", "prune", "web1", h.dir, "--keep-last", "1"}
-		if url == "" {
-			args[0] = "--socket=" + t.TempDir() + "/missing"
+		code := run(t.Context(), []string{"backup", "prune", "web1", h.dir, "--keep-last", "1"}, &out, &out)
+		if code != want || !strings.Contains(out.String(), "are unknown") {
+			t.Errorf("got exit code %d and %q, want %d", code, &out, want)
 		}
-		if code := run(t.Context(), args, &out, &out); (code == 0) != pruned || !strings.Contains(out.String(), "are unknown") {
-			t.Errorf("%q: got exit code %d and %q", url, code, &out)
-		}
+		check.Must(t, os.MkdirAll(data+"/raft/snapshots", 0o700))
 	}
 
 	h.url = cluster
