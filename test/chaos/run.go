@@ -56,9 +56,6 @@ func (w *world) once(ctx context.Context, n int, seed uint64, steps []step) (v v
 		if why == nil && w.isLarge(g) {
 			why = cmp.Or(w.loadLarge(ctx, g), w.well(ctx, g))
 		}
-		if errors.Is(why, errLost) || errors.Is(why, errOff) {
-			v.Guests[i].broken("before the run: %v", why)
-		}
 		if why != nil {
 			v.Guests[i].Unserved = "before the run: " + why.Error()
 			return v, nil
@@ -149,6 +146,14 @@ func (w *world) judgePreparation(v *verdict) {
 			}
 		}
 		g.judge(f, v.from, events, nil, nil)
+		f.checkNotGone()
+	}
+}
+
+// checkNotGone records a violation if the preparation has left the guest lost or off.
+func (f *fate) checkNotGone() {
+	if now := standingAt(f.story, time.Now()); now.Phase == core.Lost || now.Phase == core.Off {
+		f.broken("before the run: the cluster says that the guest is %s", now.Phase)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hamgr/hamgr/hamgr/core"
 )
 
 func TestStarvedRunsAreRepeatedUnlessUnsafe(t *testing.T) {
@@ -58,6 +60,16 @@ func TestStarvedRunsAreRepeatedUnlessUnsafe(t *testing.T) {
 		}
 		if strings.HasPrefix(name, "lost writes") && r.Violations == 0 {
 			t.Errorf("%s: the report has no violation", name)
+		}
+	}
+}
+
+func TestGuestThatIsGoneBeforeTheRunIsUnsafe(t *testing.T) {
+	for phase, want := range map[core.Phase]bool{core.Lost: false, core.Off: false, core.Syncing: true} {
+		f := &fate{story: []standing{{Phase: core.Protected}, {Phase: phase}}}
+		f.checkNotGone()
+		if v := (verdict{Error: "start the twin", Guests: []*fate{f}}); v.provedSafe() != want {
+			t.Errorf("%s: got the violations %q, want a safe run: %v", phase, f.Violations, want)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -156,7 +157,9 @@ func (f *fate) compareWithTwin(mode core.Mode, s setup, v *verdict, twinAsks []l
 	if killed { // Its clients may have given up before the end.
 		c.TwinSilence = watched.length()
 	}
-	if err := c.Check(); err != nil && !f.Lost {
+	if err := c.Check(); errors.Is(err, availability.ErrRebooted) && !f.Lost {
+		f.broken("%v", err)
+	} else if err != nil && !f.Lost {
 		f.disturbed("%v", err)
 	}
 }

@@ -47,6 +47,9 @@ func TestCompareSilenceWithTwin(t *testing.T) {
 			}
 			f.compareWithTwin(core.Buffer, setup{}, &verdict{Faults: f.faults, injected: at(0)}, c.twin)
 			expectEnd(t, f, c.want)
+			if f.harmless != f.Count {
+				t.Error("a long silence counts as damage")
+			}
 		})
 	}
 }
@@ -77,6 +80,9 @@ func TestRebootNeedsHarm(t *testing.T) {
 			f.faults = []done{did(t, c.fault, c.host, 0, 1000*c.lasts)}
 			f.compareWithTwin(core.ModeRestart, setup{}, &verdict{Faults: f.faults, injected: at(0)}, nil)
 			expectEnd(t, f, c.want)
+			if f.harmless > 0 {
+				t.Error("a needless reboot counts as harmless")
+			}
 		})
 	}
 }

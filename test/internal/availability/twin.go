@@ -105,6 +105,9 @@ type Comparison struct {
 	Harmed bool
 }
 
+// ErrRebooted means that a guest has lost its memory needlessly.
+var ErrRebooted = errors.New("the guest was rebooted, although it had seen no I/O error, and had not been cut off for a minute")
+
 // Check returns an error if the guest was worse off than its twin, and no exception allows that.
 func (c Comparison) Check() error {
 	var allowed, duration time.Duration
@@ -124,7 +127,7 @@ func (c Comparison) Check() error {
 
 	switch {
 	case c.Rebooted && !mayReboot:
-		return errors.New("the guest was rebooted, although it had seen no I/O error, and had not been cut off for a minute")
+		return ErrRebooted
 	case c.Silence > c.TwinSilence+allowed:
 		return fmt.Errorf("the guest was silent for %v and its unprotected twin for %v, but only %v more are allowed",
 			c.Silence.Round(time.Millisecond), c.TwinSilence.Round(time.Millisecond), allowed)
