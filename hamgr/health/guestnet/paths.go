@@ -37,7 +37,7 @@ const (
 type path struct {
 	address        apiv1.ProbeAddress
 	next           time.Time // no test is due before then
-	heard          bool      // a broadcast has arrived, which ends the tests; only for anyHost
+	heard          bool      // a broadcast has arrived, which ends the tests until the guests change; only for anyHost
 	last, reported string    // the problem that the last test has found, and the one that two tests have
 }
 
@@ -57,7 +57,7 @@ func (m *Monitor) Findings(guest, backup string) Findings {
 	found := Findings{Heard: len(networks) > 0}
 	var problems []string
 	for _, name := range networks {
-		all, toBackup := m.workers[name].pathsTo(backup)
+		all, toBackup := m.workers[name].pathsTo(guest, backup)
 		found.Heard, found.Unheard = found.Heard && all.heard, cmp.Or(found.Unheard, all.reported)
 		if backup != anyHost && toBackup.reported != "" && !slices.Contains(problems, toBackup.reported) {
 			problems = append(problems, toBackup.reported)
@@ -67,8 +67,8 @@ func (m *Monitor) Findings(guest, backup string) Findings {
 	return found
 }
 
-// pathsTo returns the paths to anyHost and to one host. The worker is nil if it has not been started yet.
-func (w *worker) pathsTo(host string) (all, one path) {
+// pathsTo returns a guest's paths to anyHost and to one host. The worker is nil if it has not been started yet.
+func (w *worker) pathsTo(guest, host string) (all, one path) {
 	if w == nil {
 		return path{}, path{}
 	}
@@ -78,7 +78,9 @@ func (w *worker) pathsTo(host string) (all, one path) {
 	if w.leadsOut() {
 		return path{heard: true}, w.paths[host]
 	}
-	return w.paths[anyHost], w.paths[host]
+	all = w.paths[anyHost]
+	all.heard = all.heard && slices.Contains(w.users.running, guest) // It may ask before setUsers has seen its start.
+	return all, w.paths[host]
 }
 
 // leadsOut reports whether probes or the guests' traffic have passed recently. The caller holds the lock.

@@ -103,6 +103,8 @@ func TestNoOtherHostSharesTheNetwork(t *testing.T) {
 		const unheard = "other hosts cannot reach it: probes from br0 do not arrive at h2; " +
 			"check that the switch has this host's port in the same VLAN as theirs"
 		s.finds(time.Minute, Findings{Unheard: unheard})
+		s.do(func() { s.clones = 1 })
+		s.finds(pathInterval, Findings{Unheard: unheard})
 		s.do(func() { s.hosts[1].listenErr = errors.New("it is down") })
 		s.finds(pathInterval, Findings{})
 		s.do(func() { s.hosts[1].listenErr, s.hosts[2].listenErr, s.hosts[2].island = nil, nil, 1 })
@@ -111,6 +113,22 @@ func TestNoOtherHostSharesTheNetwork(t *testing.T) {
 		s.filtered, s.hosts[0].island, s.hosts[2].listenErr = true, 1, errors.New("it has no such bridge")
 		s.g1.Phase, s.g1.Backup = core.Solo, ""
 	})
+}
+
+func TestStartedGuestNeedsANewBroadcast(t *testing.T) {
+	simulate(t, 3, func(s *site) {
+		s.finds(time.Minute, shared)
+		if all, _ := s.hosts[0].monitor.workers["br0"].pathsTo("clone0", ""); all.heard {
+			s.t.Error("an old broadcast confirms a guest that the worker does not know yet")
+		}
+		s.do(func() { s.hosts[0].island, s.clones = 1, 1 })
+		time.Sleep(pathInterval)
+		if s.hosts[0].monitor.Findings("clone0", "").Heard {
+			s.t.Error("an old broadcast confirms the new guest")
+		}
+		s.do(func() { s.hosts[0].island = 0 })
+		s.finds(time.Minute, shared)
+	}, func(s *site) { s.filtered = true })
 }
 
 func TestOneGuestsTapDoesNotDecide(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 // users are the guests that depend on a network of this host, in alphabetical order.
 type users struct {
 	guests, replicas []string
+	running          []string           // the guests that run, and whose interface is known
 	macs             []net.HardwareAddr // of the guests' interfaces in this network
 	owners           []string           // the guest of each of macs
 	nics             []hostnet.NIC      // from which broadcasts are sent; a filtered one only if there is no other
@@ -20,16 +21,18 @@ type users struct {
 
 func (u users) none() bool { return len(u.guests)+len(u.replicas) == 0 }
 
-// addInterface notes a local guest's interface, if it is known and the guest runs. A suspended guest's output is held.
+// addInterface notes a local guest's interface, if it is known and the guest runs.
 func (u *users) addInterface(p core.Protection, nic hostnet.NIC) {
 	switch {
-	case !running(p) || p.Suspended || nic.Bridge == "":
+	case !running(p) || nic.Bridge == "":
 		return
+	case p.Suspended: // Its output is held, but other guests can test its backup host.
 	case len(u.nics) == 0 || u.nics[0].Filtered:
 		u.nics = []hostnet.NIC{nic}
 	case !nic.Filtered:
 		u.nics = append(u.nics, nic)
 	}
+	u.running = append(u.running, p.Domain)
 	if p.Phase != core.Solo {
 		u.backups = append(u.backups, p.Backup)
 	}

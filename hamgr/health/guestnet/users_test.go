@@ -59,8 +59,11 @@ func TestBroadcastsUseRunningGuestsWithoutAFilter(t *testing.T) {
 			t.Errorf("step %d: got %+v, want %+v", i, u.nics, step.want)
 		}
 	}
-	if got, want := fmt.Sprint(u.backups), "[syncing protected]"; got != want {
-		t.Errorf("got the backup hosts %s, want %s", got, want)
+	var suspended core.Protection
+	suspended.Phase, suspended.Backup, suspended.Suspended = core.Protected, "suspended", true
+	u.addInterface(suspended, a)
+	if got, want := fmt.Sprint(u.backups, len(u.nics)), "[syncing protected suspended] 2"; got != want {
+		t.Errorf("got the backup hosts and the number of interfaces %s, want %s", got, want)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -214,6 +215,9 @@ func (w *worker) withdraw() {
 func (w *worker) setUsers(u users) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.paths[anyHost].heard && !slices.Equal(u.running, w.users.running) {
+		delete(w.paths, anyHost) // An old broadcast must not confirm a guest that has just started.
+	}
 	w.users = u
 	w.publish()
 }
