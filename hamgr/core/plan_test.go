@@ -384,3 +384,25 @@ func TestReportWaitsForNoTestStart(t *testing.T) {
 	}
 	wantEqual(t, "the obstacle", WhyNotDrained(s, v, "h9"), "")
 }
+
+func TestReportedDrainAsksOnlyAboutItsOwnGuests(t *testing.T) {
+	s := situationAfter(t, otherGuest("g2", "h3", "", Solo))
+	s.Unfit = func(p Protection, _ string) (string, bool) {
+		wantEqual(t, "the guest in a question", p.Domain, "g1")
+		return "", true
+	}
+	wantEqual(t, "the refusal", WhyNotDrained(s.State, s.View, "h1"), "")
+}
+
+func TestSuspendedGuestsOfAReportedDrainCompeteForAHost(t *testing.T) {
+	for free, refused := range map[uint64]bool{12 << 30: true, 24 << 30: false} {
+		s := situationAfter(t, editG1(func(p *Protection) { p.Suspended, p.Memory = true, 8<<30 }))
+		g2 := s.Protections["g1"]
+		g2.Domain, g2.UUID = "g2", "another"
+		s.Protections["g2"] = g2
+		s.MemoryFree = map[string]uint64{"h3": free}
+		if why := WhyNotDrained(s.State, s.View, "h1"); (why != "") != refused {
+			t.Errorf("got %q with %d GiB on h3", why, free>>30)
+		}
+	}
+}
