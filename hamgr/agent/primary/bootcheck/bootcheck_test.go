@@ -121,7 +121,7 @@ func TestStartOnFailedStorage(t *testing.T) {
 		"a failed replica":   {func(s *site) { s.replica.State = core.CopyFailed }, refused, "h2 cannot read"},
 		"a diverged replica": {func(s *site) { s.replica.Diverged = true }, refused, "h2 cannot read"},
 		"only old images":    {func(s *site) { s.replica.Role = core.RolePrimary }, refused, "h2 cannot read"},
-		"a newer decision":   {func(s *site) { s.Fail(core.ErrStaleGeneration) }, refused, "pass the start on"},
+		"a newer decision":   {func(s *site) { s.Cluster.Fail(core.ErrStaleGeneration) }, refused, "pass the start on"},
 		"a restart after a crash": {func(s *site) {
 			s.Do("g1", core.Command{Kind: core.Restored}, core.Command{Kind: core.Assign, Backup: "h2"}, core.Command{Kind: core.Synced})
 		}, refused, "h2 has a healthy copy"},
