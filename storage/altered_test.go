@@ -433,3 +433,12 @@ func TestStampCountsOnlyInAnUnsealedMarkWithoutVersions(t *testing.T) {
 		}
 	}
 }
+
+func TestTouchedCopyIsNotResumable(t *testing.T) {
+	for _, touched := range []bool{false, true} {
+		info := Info{Role: RoleReplica, Commit: wire.Moment{Session: "a", Epoch: 3}, note: note{Sealed: true}, touched: touched}
+		if err := info.CheckResumable(); (err != nil) != touched {
+			t.Errorf("touched = %t: got %v", touched, err)
+		}
+	}
+}

@@ -847,6 +847,40 @@ paths:
       tags:
         - internal
       x-required-role: root
+  /v1/agent/domains/{name}/replica/flatten:
+    post:
+      description: 'Required role: root.'
+      operationId: post-v1-agent-domains-name-replica-flatten
+      parameters:
+        - in: path
+          name: name
+          required: true
+          schema:
+            type: string
+        - description: The guest must have no replica in the generation.
+          in: query
+          name: generation
+          schema:
+            minimum: 0
+            type: integer
+        - description: With start, it begins that copy. The parameter takes effect whenever it is present, whatever its value.
+          in: query
+          name: start
+          schema:
+            type: string
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                type: integer
+          description: The request succeeded.
+        default:
+          $ref: '#/components/responses/Failure'
+      summary: Returns how many bytes of a guest's stale replica this host still has to copy from overlays to raw files, or 0 if that has ended
+      tags:
+        - internal
+      x-required-role: root
   /v1/agent/domains/{name}/replica/flush:
     post:
       description: 'Required role: root.'

@@ -5,17 +5,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/internal/shell"
+	"github.com/hamgr/hamgr/internal/wait"
 )
+
+// flattenPatience is how long a move waits for an answer or for progress from the host that flattens the replica.
+const flattenPatience = time.Minute
 
 // moveTarget describes what a move of a guest's disks is meant to do. It matches a request without an ID to its job.
 type moveTarget struct {
@@ -153,13 +159,63 @@ func (a *Agent) moveResult(job *moveJob) (apiv1.DiskMove, error) {
 
 // relocate moves the disks one after another, and stops at the first failure.
 func (a *Agent) relocate(ctx context.Context, job *moveJob) error {
-	for _, d := range job.State().disks {
+	awaitFlattened := a.flattenReplica(ctx, job)
+	for i, d := range job.State().disks {
 		progress := func(done, total uint64) { setProgress(job, d.Target, done, total) }
 		if err := a.relocateDisk(ctx, job.Guest, d, progress); err != nil {
 			return fmt.Errorf("move disk %s of %s to %s: %w", d.Target, job.Guest, d.To, err)
 		}
+		if i == 0 { // The images on other hosts are retired now.
+			defer awaitFlattened()
+		}
 	}
 	return nil
+}
+
+// flattenReplica has the host of a guest's stale replica copy that to raw files, if the move will retire images there.
+// The result waits for as long as that copy advances, because the next session would have to compare all data without
+// it. The job shows that as further work on its first disk.
+func (a *Agent) flattenReplica(ctx context.Context, job *moveJob) (await func()) {
+	s := a.node.Cluster.State()
+	p := s.Protections[job.Guest]
+	onKeeper := func(o core.Origin) bool { return o.Host == p.Keeper && !o.Retired }
+	if p.Keeper == "" || !slices.ContainsFunc(slices.Collect(maps.Values(p.Origins)), onKeeper) {
+		return func() {}
+	}
+	ask := func(start bool) (uint64, error) {
+		ctx, cancel := context.WithTimeout(ctx, flattenPatience)
+		defer cancel()
+		return a.node.Host(s.Nodes[p.Keeper]).FlattenReplica(ctx, p.Domain, p.Generation, start)
+	}
+	started := make(chan error, 1)
+	a.work.Go(func() {
+		_, err := ask(true)
+		started <- err
+	})
+
+	return func() {
+		disk := job.State().disks[0]
+		defer setProgress(job, disk.Target, disk.Copied, disk.Total)
+		var most, last uint64
+		advanced := time.Now()
+		err := <-started
+		if err == nil {
+			err = wait.Poll(ctx, node.Pause, func() (bool, error) {
+				left, err := ask(false)
+				if left != last {
+					most, last, advanced = max(most, left), left, time.Now()
+					setProgress(job, disk.Target, disk.Copied+most-left, disk.Total+most)
+				}
+				if time.Since(advanced) >= flattenPatience {
+					return true, errors.New("it makes no progress")
+				}
+				return left == 0, err
+			})
+		}
+		if err != nil {
+			a.node.Log.Info("the move does not wait for a raw copy of the replica", "domain", p.Domain, "host", p.Keeper, "cause", err)
+		}
+	}
 }
 
 func setProgress(job *moveJob, target string, done, total uint64) {

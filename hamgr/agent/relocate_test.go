@@ -1,17 +1,24 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/jobs"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/hamgr/cluster/clustertest"
+	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
+	"github.com/hamgr/hamgr/hamgr/hosts"
 	"github.com/hamgr/hamgr/test/check"
 )
 
@@ -115,5 +122,60 @@ func TestOnlyARunningMoveProtectsItsDestination(t *testing.T) {
 	startMove(t, a, target, false, nil)
 	if got := [2]bool{a.isMoving("test"), a.isMoving("other")}; got != [2]bool{true, false} {
 		t.Errorf("got %v for the moving guest and another one, want true and false", got)
+	}
+}
+
+func TestMoveWaitsWhileTheReplicaIsFlattened(t *testing.T) {
+	onKeeper := core.Origin{Host: "h2"}
+	slow := func(polls int) (uint64, error) { time.Sleep(40 * time.Second); return uint64(400 - 100*polls), nil }
+	for name, c := range map[string]struct {
+		keeper string
+		origin core.Origin
+		answer func(polls int) (uint64, error) // polls is 0 for the start
+		took   time.Duration
+		shown  string
+	}{
+		"no stale replica":       {},
+		"images on a third host": {keeper: "h2", origin: core.Origin{Host: "h3"}},
+		"retired images":         {keeper: "h2", origin: core.Origin{Host: "h2", Retired: true}},
+		"slow progress":          {"h2", onKeeper, slow, 200 * time.Second, "[7/9 7/309 107/309 207/309]"},
+		"no progress":            {"h2", onKeeper, func(int) (uint64, error) { return 5, nil }, flattenPatience, "[7/9 7/14]"},
+		"a refusal":              {"h2", onKeeper, func(int) (uint64, error) { return 0, errors.New("refused") }, 0, "[]"},
+		"the host fails": {"h2", onKeeper, func(polls int) (uint64, error) {
+			return 5, map[int]error{1: errors.New("unreachable")}[polls]
+		}, 0, "[7/9]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := clustertest.New(t, "h1", "h2", "h3")
+			cluster.Protect(core.Order{Domain: "test", UUID: "u", Disks: true}, "h1", "h2")
+			cluster.Do("test", core.Command{Kind: core.GoSolo})
+			cluster.Edit("test", func(p *core.Protection) { p.Keeper, p.Origins = c.keeper, map[string]core.Origin{"vda": c.origin} })
+			a := newAgent(t)
+			a.node.Cluster = cluster
+			job := startMove(t, a, moveTarget{}, false, nil)
+			setProgress(job, "", 7, 9)
+			progress := func() string { return fmt.Sprintf("%d/%d", job.State().disks[0].Copied, job.State().disks[0].Total) }
+
+			polls, shown := 0, []string{}
+			a.node.Host = func(n core.Node) hosts.Host {
+				return hosts.Host{FlattenReplica: func(_ context.Context, guest string, generation uint64, start bool) (uint64, error) {
+					if c.answer == nil || n.Name != "h2" || generation != cluster.Guest(guest).Generation || start != (polls == 0) {
+						t.Errorf("%s: got an unexpected request to %s after %d others", name, n.Name, polls)
+						return 0, nil
+					}
+					if !start {
+						shown = append(shown, progress())
+					}
+					polls++
+					return c.answer(polls - 1)
+				}}
+			}
+			began := time.Now()
+			a.flattenReplica(t.Context(), job)()
+			took, got := time.Since(began).Truncate(time.Second), fmt.Sprint(slices.Compact(shown))
+			if took != c.took || got != cmp.Or(c.shown, "[]") || progress() != "7/9" {
+				t.Errorf("%s: got %v with %s and finally %s, want %v with %s and 7/9", name, took, got, progress(), c.took, c.shown)
+			}
+		})
 	}
 }

@@ -137,6 +137,12 @@ type Host struct {
 		int64, error,
 	) `route:"POST /v1/agent/domains/{name}/replica/flush?generation"`
 
+	// FlattenReplica returns how many bytes of a guest's stale replica this host still has to copy from overlays to raw
+	// files, or 0 if that has ended. With start, it begins that copy. The guest must have no replica in the generation.
+	FlattenReplica func(ctx context.Context, name string, generation uint64, start bool) (
+		uint64, error,
+	) `route:"POST /v1/agent/domains/{name}/replica/flatten?generation&start"`
+
 	// Power stops or reboots a protected guest on this host. The event log attributes that to the given user.
 	Power func(
 		ctx context.Context, name string, reboot bool, user string, q apiv1.PowerRequest,

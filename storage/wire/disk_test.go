@@ -122,7 +122,7 @@ func TestDisksBeforeTheLayout(t *testing.T) {
 
 // FuzzParseDisk: no record has more data than its payload.
 func FuzzParseDisk(f *testing.F) {
-	f.Add(appendDiskWrite(appendDiskWrite(nil, DiskWrite{Length: 3, Data: []byte("abc")}), DiskWrite{Disk: 1, Length: 1 << 40}))
+	f.Add(AppendDiskWrite(AppendDiskWrite(nil, DiskWrite{Length: 3, Data: []byte("abc")}), DiskWrite{Disk: 1, Length: 1 << 40}))
 	f.Fuzz(func(t *testing.T, p []byte) {
 		ParseDisk(p, func(w DiskWrite) error {
 			if w.Data != nil && uint64(len(w.Data)) != w.Length {

@@ -187,3 +187,32 @@ func TestGuestHasItsImagesOnOneHost(t *testing.T) {
 	onHost(t, b, "h1", "hamgr disks g1 -o json >/tmp/disks && ! grep -F "+moved+" /tmp/disks")
 	r.check(t)
 }
+
+// TestDisksMovedAwayNeedNoComparison moves the disk of a writing guest while its replica is an overlay over its former
+// image. That image is then deleted, and the guest fails over to the replica.
+func TestDisksMovedAwayNeedNoComparison(t *testing.T) {
+	b, r := startOnH1(t, "restart", image.Disk{File: ownQcow2, Format: "qcow2"})
+	defer showOwnImage(t, b)
+	before := moveTo(t, b, "h2")
+	onHost(t, b, "h1", "ls "+DiskDir+"/g1.*/*/vda.own.qcow2")
+	r.ask(t, "/disk?writes_per_s=20")
+	r.tell(t)
+
+	onHost(t, b, "h2", "mkdir -m 777 /srv/moved && hamgr disks g1 --move /srv/moved --yes")
+	await(t, b, "g1 is protected again", func(_ apiv1.Status, p *apiv1.ProtectionStatus) bool {
+		return p != nil && p.Generation > before.Generation && p.Phase == core.Protected && p.Stats != nil && p.Stats.Resync != nil
+	})
+	p := protectedNow(t, b)
+	if p.Backup != "h1" || p.Stats.Resync.Method != apiv1.ResyncBitmap {
+		t.Fatalf("got the resync %+v to %s, want one by bitmap to h1", p.Stats.Resync, p.Backup)
+	}
+	awaitOn(t, b, "h1", "hamgr disks | grep -qE '^g1 +h1 +set-aside .* yes +"+ownQcow2+".hamgr-base'")
+	onHost(t, b, "h1", "rm "+ownQcow2+".hamgr-base")
+	r.tell(t)
+	if v := verifyGuest(t, b); !v.Clean() || v.Total == 0 {
+		t.Errorf("got %+v, want no mismatch", v)
+	}
+
+	r.losesHost(t, p)
+	onHost(t, b, "h1", "virsh domblklist g1 | grep -q vda.raw")
+}

@@ -177,6 +177,17 @@ func (p *plan) liesOn(c diskstore.Copy) bool {
 	})
 }
 
+// whyNotABase completes a sentence about an image below a copy, on which the next replica cannot lie.
+func (h *Host) whyNotABase(c diskstore.Copy) string {
+	for _, base := range basesInUse(c.Info) {
+		o, found, _ := image.OwnAt(h.node.Libvirt, c.UUID, base.File) // Without its record, it is unavailable.
+		if found && h.node.IsFormer(h.node.Cluster.State(), c.Domain, o) {
+			return "was no longer the guest's own"
+		}
+	}
+	return "was unavailable"
+}
+
 // withoutBases returns the disks as a copy over bases stores them. The size of an overlay is not known in advance.
 func withoutBases(disks []wire.Disk, bases storage.Bases) []wire.Disk {
 	disks = slices.Clone(disks)

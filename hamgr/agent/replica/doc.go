@@ -6,7 +6,7 @@
 // copies in disk_dir:
 //
 //	choosing a copy  disks.go, plan.go, reuse.go, resyncsource.go, resynccause.go, handover.go
-//	owners' images   bases.go
+//	owners' images   bases.go, flatten.go
 //	free space       space.go, reclaim.go, failedattempt.go, leftpool.go
 //	stale replicas   offers.go, withdraw.go, retryboot.go
 //	deleting         janitor.go, tidy.go, retention.go, delete.go
@@ -47,7 +47,8 @@
 // from opening to waiting (load.go). Otherwise the janitor deletes it once it is superseded (tidy.go).
 //
 // Before planned work, the backup host copies the disks to the guest's next backup host (seed.go). On that host, the
-// slot is in the state seeding instead of empty, until the connection ends or the slot needs the disks.
+// slot is in the state seeding instead of empty, until the connection ends or the slot needs the disks. The same holds
+// while a host flattens its own stale replica into a seed (flatten.go).
 //
 // # Users of a replica
 //

@@ -31,7 +31,7 @@ func TestFailureWithoutAConnectionIsReported(t *testing.T) {
 func TestFailedSeedKeepsItsConnectionForTheRefusal(t *testing.T) {
 	c := newCluster(t, true)
 	conn, _ := check.Pipe()
-	in := &incomingSeed{conn: conn, done: make(chan struct{})}
+	in := &incomingSeed{interrupt: func() { conn.Close() }, done: make(chan struct{})}
 	must(t, c.call(t.Context(), "g1", check.Patience, func(s *slot) error {
 		s.seed = in
 		s.become(seeding, nil)

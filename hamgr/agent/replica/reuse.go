@@ -36,7 +36,8 @@ func (h *Host) reusableCopies(p *plan) (reusable []diskstore.Copy, _ error) {
 			if c.Dir == dir { // The image may only be out of reach.
 				return nil, errors.New("the image below the replica is unavailable")
 			}
-			p.passOver(c, unusable("the image below the copy on %s was unavailable", h.node.Name))
+			p.passOver(c, unusable("the image below the copy on %s %s", h.node.Name, h.whyNotABase(c)))
+		case p.flattenedInVain(c):
 		case c.Diverged && differed: // A dirty bitmap does not list the differences, which may be the right data.
 			p.passOver(c, unusable("the copy on %s had differed from the guest's disks, and is kept", h.node.Name))
 		case !p.reuses(c):

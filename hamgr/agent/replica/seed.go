@@ -3,7 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
-	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/replica/seed"
@@ -11,16 +11,17 @@ import (
 	"github.com/hamgr/hamgr/storage/wire"
 )
 
-// incomingSeed is a connection from a guest's backup host, which copies its replica's disks to this host. The
-// connection's goroutine owns those disks.
+// incomingSeed is a connection from a guest's backup host, which copies its replica's disks to this host, or the
+// flattening of this host's own replica (flatten.go). Its goroutine owns the disks.
 type incomingSeed struct {
-	conn net.Conn
-	done chan struct{} // closed after the disks
+	interrupt func()
+	done      chan struct{} // closed after the disks
+	left      atomic.Uint64 // the bytes that are left to flatten; at least 1 until that has ended
 }
 
 // receiveSeed serves a seed until its connection ends. The seed stays in disk_dir, where the next session finds it.
 func (c *receiver) receiveSeed(peer string) {
-	n, in := c.host.node, &incomingSeed{conn: c.conn, done: make(chan struct{})}
+	n, in := c.host.node, &incomingSeed{interrupt: func() { c.conn.Close() }, done: make(chan struct{})}
 	err := c.writeSeed(peer, in)
 	close(in.done)
 	n.Log.Info("stopped receiving a seed", "domain", c.hello.Domain, "from", peer, "cause", err)
@@ -86,7 +87,7 @@ func (h *Host) prepareSeedOverBases(ctx context.Context, hello wire.Hello, disks
 // endSeed interrupts the slot's seed, if it has one, and returns when its disks are closed.
 func (s *slot) endSeed() {
 	if s.seed != nil {
-		s.seed.conn.Close()
+		s.seed.interrupt()
 		<-s.seed.done
 		s.seed = nil
 		s.become(empty, nil)

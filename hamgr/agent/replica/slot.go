@@ -21,7 +21,7 @@ const (
 	waiting                // there is no connection, and the managers have not decided yet
 	restoring              // the guest is being started from the replica
 	releasing              // the replica accepts no new users, and is being freed
-	seeding                // there is no replica, but the guest's backup host is copying its disks here
+	seeding                // there is no replica, but a seed of the guest's disks is being written
 )
 
 // slot owns the replica of one guest. Only its goroutine opens, restores and releases that replica, so these steps

@@ -33,6 +33,7 @@ func agentRequests(a *agent.Agent) hosts.Host {
 		PreparePorts:     a.PreparePorts,
 		ReplicaObstacle:  a.ReplicaObstacle,
 		FlushReplica:     a.FlushReplica,
+		FlattenReplica:   a.FlattenReplica,
 		Power:            a.Power,
 		Grow:             a.Grow,
 		GuestSnapshots:   a.GuestSnapshots,

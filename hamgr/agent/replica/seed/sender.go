@@ -5,6 +5,8 @@
 // The backup host runs a Sender for each replica. Once the cluster names a host, the Sender sends the whole disks, and
 // then the changed blocks in passes (stream.go). After an error it connects again, and compares checksums to continue
 // with what the other host already has. That host calls Admit and Receive (receiver.go).
+//
+// A host can also make a seed of its own stale replica (local.go).
 package seed
 
 import (

@@ -1,0 +1,149 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/hamgr/agent/replica/seed"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/internal/wait"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+)
+
+// A move of a guest's disks on another host retires the images below its replica here, so the next replica must be raw.
+// While the primary copies its disks, this host therefore flattens the stale replica: it copies the overlays and their
+// bases to a raw seed. The next session continues that seed from a dirty bitmap, and never lies on a retired image.
+//
+// The stale replica is only read, and stays until the new one has been flushed. The seed has the directory of the
+// generation in which the guest runs without a replica. After any failure, the session compares checksums instead.
+
+var errNotSolo = errors.New("the guest is no longer waiting for a move of its disks")
+
+// FlattenReplica returns how many bytes of a guest's disks are left to flatten, or 0 if that has ended for any reason.
+// With start, it first begins to flatten them, unless it is doing so already.
+func (h *Host) FlattenReplica(ctx context.Context, name string, generation uint64, start bool) (left uint64, err error) {
+	wait.Within(ctx, catchUpTimeout, node.Pause, func() bool {
+		return h.node.Cluster.State().Protections[name].Generation >= generation
+	})
+	err = h.call(ctx, name, releaseTimeout, func(s *slot) error {
+		p, isSolo := h.soloIn(name, generation)
+		if !isSolo {
+			return errNotSolo
+		}
+		if start && (s.seed == nil || s.seed.left.Load() == 0) {
+			s.startFlattening(p)
+		}
+		if s.seed != nil {
+			left = s.seed.left.Load()
+		}
+		return nil
+	})
+	return left, err
+}
+
+// soloIn reports whether a guest runs on another host in this generation, and has no replica.
+func (h *Host) soloIn(name string, generation uint64) (core.Protection, bool) {
+	p := h.node.Cluster.State().Protections[name]
+	return p, p.Generation == generation && p.Phase == core.Solo && p.Primary != h.node.Name
+}
+
+func (s *slot) startFlattening(p core.Protection) {
+	h := s.host
+	s.endSeed()
+	s.discard() // The slot may not have heard of the end of the session yet.
+
+	ctx, cancel := context.WithCancel(h.ctx)
+	in := &incomingSeed{interrupt: cancel, done: make(chan struct{})}
+	in.left.Store(1)
+	s.seed = in
+	s.become(seeding, nil)
+	h.work.Go(func() {
+		defer close(in.done)
+		defer in.left.Store(0)
+		defer cancel()
+		began := time.Now()
+		err := h.flatten(ctx, p, func(left uint64) error {
+			in.left.Store(left + 1)
+			if _, isSolo := h.soloIn(p.Domain, p.Generation); !isSolo { // The janitor may have to offer the stale replica.
+				return errNotSolo
+			}
+			return nil
+		})
+		if err != nil {
+			h.node.Log.Info("the replica was not flattened", "domain", p.Domain, "cause", err)
+		} else {
+			h.node.Log.Info("flattened the replica into a raw seed", "domain", p.Domain, "took", time.Since(began))
+		}
+	})
+}
+
+// flatten makes the seed. An error of progress ends it.
+func (h *Host) flatten(ctx context.Context, p core.Protection, progress func(left uint64) error) error {
+	from, stored, err := h.openToFlatten(p)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	hello := wire.Hello{
+		Seed: true, Domain: p.Domain, UUID: p.UUID, Generation: p.Generation, Session: stored.Session, Disks: stored.Disks,
+	}
+
+	bases := make([]io.ReaderAt, len(hello.Disks))
+	for i, disk := range hello.Disks {
+		if base, isOverlay := from.Bases().Of(disk.Target); isOverlay {
+			reader, err := h.OpenBase(ctx, base, surveyLimit)
+			if err != nil {
+				return err
+			}
+			defer reader.Close()
+			_ = from.SurveyBase(ctx, i, reader.NextData) // The holes that it has not found are read.
+			bases[i] = reader
+		}
+	}
+
+	to, _, err := h.openCopyAndExplain(hello, nil, new(resyncCause))
+	if to != nil {
+		defer to.Close()
+	}
+	if err != nil {
+		return err
+	}
+	return seed.CopyLocally(ctx, h.node, hello, from, bases, to, progress)
+}
+
+// openToFlatten opens the guest's stale replica, if that has overlays and a dirty bitmap could bring it up to date.
+func (h *Host) openToFlatten(p core.Protection) (*storage.Disks, *wire.Hello, error) {
+	if err := h.node.Releases.CheckReplica(p.UUID); err != nil {
+		return nil, nil, err
+	}
+	dirs := h.dirsOf(p.UUID)
+	dirs.Lock()
+	defer dirs.Unlock()
+	h.endSnapshotsOf(p.Domain)
+	c, _, err := h.newestBootable(p)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(c.Info.Bases) == 0 || c.Diverged { // Its seed would not count as diverged.
+		return nil, nil, errors.New("it has no overlays, or has diverged")
+	}
+	if err := errors.Join(h.checkPools(c), c.Info.CheckResumable()); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", c.Dir, err)
+	}
+	disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: c.Info.Hello.Session, Disks: c.Info.Hello.Disks})
+	return disks, c.Info.Hello, err
+}
+
+// flattenedInVain reports whether c is the seed of a replica that can stay on its bases, because the move has failed.
+func (p *plan) flattenedInVain(c diskstore.Copy) bool {
+	return c.State == core.CopyInconsistent && slices.ContainsFunc(p.copies, func(source diskstore.Copy) bool {
+		return source.Bootable() && len(source.Info.Bases) > 0 && source.Info.Commit == c.Info.Commit && p.liesOn(source)
+	})
+}

@@ -1,0 +1,258 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hamgr/hamgr/hamgr/agent/protocol"
+	"github.com/hamgr/hamgr/hamgr/core"
+	"github.com/hamgr/hamgr/hamgr/domain/image"
+	"github.com/hamgr/hamgr/internal/inflight"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// movingSite has the stale overlay of a guest whose disks are being moved. The base is full of ones.
+type movingSite struct {
+	ownSite
+	bases   *countedBases
+	overlay string
+}
+
+var staleCommit = wire.Moment{Session: "b", Epoch: 1}
+
+func newMovingSite(t *testing.T) movingSite {
+	c := movingSite{ownSite: newOwnSite(t), bases: &countedBases{surveyErr: io.EOF}}
+	r := c.afterTheMove()
+	write(t, r)
+	c.commit(r)
+	c.flush(r)
+	c.endSession(r)
+	c.overlay, c.OpenBase = r.disks.Path(0), c.bases.open
+	return c
+}
+
+func (c movingSite) retire() {
+	c.edit(func(p *core.Protection) { p.Origins = map[string]core.Origin{"vda": {Path: "/moved", Host: "h1"}} })
+}
+
+func (c movingSite) ask(start bool) uint64 {
+	c.t.Helper()
+	left, err := c.FlattenReplica(c.t.Context(), "g1", c.guest().Generation, start)
+	must(c.t, err)
+	return left
+}
+
+// flattenAll returns the log of a whole attempt.
+func (c movingSite) flattenAll() string { return c.loggedDuring(func() { c.ask(true) }) }
+
+// heldBase is a base whose reads from its middle on wait for release, or until its reader is cancelled.
+type heldBase struct {
+	*countedBases
+	ctx     context.Context
+	release chan struct{}
+}
+
+func (b heldBase) ReadAt(p []byte, at int64) (int, error) {
+	if at >= 32*unit {
+		select {
+		case <-b.release:
+		case <-b.ctx.Done():
+			return 0, b.ctx.Err()
+		case <-time.After(check.Patience):
+			return 0, os.ErrDeadlineExceeded
+		}
+	}
+	return b.countedBases.ReadAt(p, at)
+}
+
+// flattenPart returns when a part of the disk has been flattened. The rest waits for release.
+func (c movingSite) flattenPart() (release func()) {
+	held := make(chan struct{})
+	c.OpenBase = func(ctx context.Context, _ storage.Base, _ time.Duration) (BaseReader, error) {
+		c.bases.opened.Add(1)
+		return heldBase{c.bases, ctx, held}, nil
+	}
+	if c.ask(true) == 0 {
+		c.t.Fatal("got nothing left at the start, want some bytes")
+	}
+	check.Until(c.t, "the copy is under way", func() bool { return c.ask(false) > 32*unit })
+	return func() { close(held) }
+}
+
+func (c movingSite) overlaysOnBase() []string {
+	above, err := image.OverlaysOn(c.t.Context(), c.node.Libvirt, "u", c.own())
+	must(c.t, err)
+	return above
+}
+
+func TestFlattenedReplicaIsResumedFromABitmap(t *testing.T) {
+	for below, surveyErr := range map[byte]error{0: nil, 1: io.EOF} { // A base that reports no data is not read.
+		c := newMovingSite(t)
+		c.bases.surveyErr = surveyErr
+		if log := c.flattenAll(); !strings.Contains(log, "flattened the replica") || c.ask(false) != 0 || c.bases.closed.Load() != 1 {
+			t.Fatalf("got the log %q and %d closed bases, want a finished copy", log, c.bases.closed.Load())
+		}
+		c.retire()
+		r := c.openSession("c", vda(64, 1), staleCommit)
+		wantForm(t, r, "vda.raw", protocol.ResyncBitmap)
+		got, err := os.ReadFile(r.disks.Path(0))
+		must(t, err)
+		want := slices.Repeat([]byte{below}, 64*unit)
+		copy(want, slices.Repeat([]byte{1}, inflight.RequestSize)) // The request with the overlay's data reads the base anyway.
+		if copy(want, strings.Repeat("b", 4096)); !bytes.Equal(got, want) {
+			t.Errorf("the raw replica differs from the overlay on a base of %d", below)
+		}
+
+		write(t, r)
+		c.commit(r)
+		if above := c.overlaysOnBase(); !slices.Equal(above, []string{c.overlay}) {
+			t.Errorf("got the overlays %v before the first flush, want the stale one", above)
+		}
+		if c.flush(r); len(c.overlaysOnBase()) > 0 {
+			t.Error("the stale overlay has outlived the first flush")
+		}
+	}
+}
+
+func TestReplicaStaysAnOverlayAfterAFailedMove(t *testing.T) {
+	c := newMovingSite(t)
+	c.flattenAll()
+	r := c.openSession("c", vda(64, 1), staleCommit)
+	wantForm(t, r, "vda.own.qcow2", protocol.ResyncBitmap)
+	write(t, r)
+	c.commit(r)
+	check.Until(t, "the resync is merged", func() bool { merged, _ := r.disks.Merged(); return merged })
+	c.flush(r)
+	c.wantStates(core.CopyUpToDate)
+}
+
+func TestSeedOfAnotherSessionIsUsedBesideAnOverlay(t *testing.T) {
+	c := newMovingSite(t)
+	c.edit(func(p *core.Protection) { p.Generation++ })
+	d, _, err := c.openCopyAndExplain(wire.Hello{
+		Seed: true, Domain: "g1", UUID: "u", Generation: c.guest().Generation, Session: "s", Disks: vda(64, 1),
+	}, nil, new(resyncCause))
+	must(t, err)
+	later := wire.Moment{Session: "s", Epoch: 1}
+	must(t, errors.Join(d.Reached(later), d.Close()))
+	wantForm(t, c.openSession("c", vda(64, 1), later), "vda.raw", protocol.ResyncBitmap)
+}
+
+func TestCauseOfAComparisonNamesAFormerImage(t *testing.T) {
+	for want, change := range map[string]func(movingSite){
+		"was no longer the guest's own": movingSite.retire,
+		"was unavailable":               func(c movingSite) { c.node.Storage.NoteFailure(c.aside, "worn out") },
+	} {
+		c := newMovingSite(t)
+		change(c)
+		if r := c.openSession("c", vda(64, 1), staleCommit); !strings.Contains(r.cause.text, "the image below the copy on h2 "+want) {
+			t.Errorf("got the cause %q, want %q", r.cause.text, want)
+		}
+	}
+}
+
+func TestUnfitReplicaIsNotFlattened(t *testing.T) {
+	for want, change := range map[string]func(movingSite){
+		"has diverged":     func(c movingSite) { c.edit(func(p *core.Protection) { p.DisksSince = p.Generation }) },
+		"no bootable copy": func(c movingSite) { c.changeBase() },
+		"no QEMU":          func(c movingSite) { c.bases.err = errors.New("no QEMU") },
+		"no space left":    func(c movingSite) { c.changeStoredHello(func(h *wire.Hello) { h.Disks[0].Allocated = 1 << 60 }) },
+		"cannot be resumed": func(c movingSite) {
+			must(t, os.WriteFile(c.beside("replica"), []byte(`{"session":"b","epoch":1}`), 0o600))
+		},
+		"has no overlays": func(c movingSite) {
+			c.retire()
+			r := c.openSession("c", vda(64, 1))
+			write(t, r)
+			c.commit(r)
+			c.endSession(r)
+		},
+	} {
+		c := newMovingSite(t)
+		change(c)
+		if log := c.flattenAll(); !strings.Contains(log, "was not flattened") || !strings.Contains(log, want) {
+			t.Errorf("got the log %q, want a failure with %q", log, want)
+		}
+		wantExists(t, false, c.node.Disks().CopyDir(g1, c.guest().Generation))
+		wantExists(t, true, c.overlay)
+	}
+}
+
+func (c movingSite) beside(name string) string { return filepath.Join(filepath.Dir(c.overlay), name) }
+
+func (c movingSite) changeStoredHello(change func(*wire.Hello)) {
+	hello := storage.Inspect(c.beside("")).Hello
+	d, err := storage.Open(c.beside(""), storage.OpenOptions{Session: "b", Disks: hello.Disks})
+	must(c.t, err)
+	change(hello)
+	must(c.t, errors.Join(d.WriteHello(*hello), d.Close()))
+}
+
+func TestOnlyAGuestThatRunsAloneElsewhereIsFlattened(t *testing.T) {
+	for name, change := range map[string]func(*core.Protection){
+		"a later generation": func(p *core.Protection) { p.Generation++ },
+		"another phase":      func(p *core.Protection) { p.Phase = core.Lost },
+		"it runs here":       func(p *core.Protection) { p.Primary = "h2" },
+	} {
+		c := newMovingSite(t)
+		generation := c.guest().Generation
+		c.edit(change)
+		if _, err := c.FlattenReplica(t.Context(), "g1", generation, true); !errors.Is(err, errNotSolo) {
+			t.Errorf("%s: got %v, want %v", name, err, errNotSolo)
+		}
+	}
+}
+
+func TestRequestsFollowARunningFlattening(t *testing.T) {
+	c := newMovingSite(t)
+	if c.ask(false) != 0 || c.bases.opened.Load() != 0 {
+		t.Fatal("a request without start has begun a copy")
+	}
+	release := c.flattenPart()
+	if left := c.ask(true); left <= 32*unit || c.bases.opened.Load() != 1 || c.idle("g1") {
+		t.Errorf("got %d bytes left after %d starts, want one running copy", left, c.bases.opened.Load())
+	}
+	release()
+	check.Until(t, "the copy has ended", func() bool { return c.ask(false) == 0 })
+}
+
+func TestInterruptedFlatteningLeavesTheStaleReplica(t *testing.T) {
+	for name, interrupt := range map[string]func(c movingSite, release func()){
+		"the slot needs the disks": func(c movingSite, _ func()) {
+			must(t, c.call(t.Context(), "g1", check.Patience, func(s *slot) error { s.endSeed(); return nil }))
+		},
+		"the generation has ended": func(c movingSite, release func()) {
+			c.edit(func(p *core.Protection) { p.Generation++ })
+			release()
+		},
+		"the base has changed": func(c movingSite, release func()) {
+			must(t, os.Rename(c.template, c.template+".old"))
+			release()
+			c.work.Wait()
+			must(t, os.Rename(c.template+".old", c.template))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newMovingSite(t)
+			interrupt(c, c.flattenPart())
+			c.work.Wait()
+			if stale, _, err := c.newestBootable(c.guest()); err != nil || stale.Info.Commit != staleCommit {
+				t.Errorf("got %v at %v, want the bootable overlay", err, stale.Info.Commit)
+			}
+			c.retire()
+			if r := c.openSession("c", vda(64, 1), staleCommit); r.disks.Since() != nil || len(r.disks.Bases()) > 0 {
+				t.Errorf("got a %s resync over %v, want a comparison into a raw file", r.resync, r.disks.Bases())
+			}
+		})
+	}
+}

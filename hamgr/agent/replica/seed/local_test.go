@@ -1,0 +1,82 @@
+package seed
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/hamgr/hamgr/hamgr/agent/node"
+	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/wire"
+	"github.com/hamgr/hamgr/test/check"
+)
+
+// localCopy holds the arguments of CopyLocally.
+type localCopy struct {
+	*Sender
+	dir      string
+	to       *storage.Disks
+	base     io.ReaderAt
+	cancel   context.CancelFunc
+	progress error
+	left     []uint64
+}
+
+// copyOf copies the replica of a sender, after prepare has changed the arguments.
+func copyOf(t *testing.T, s *Sender, prepare func(*localCopy)) (*localCopy, error) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	c := &localCopy{Sender: s, dir: t.TempDir(), base: strings.NewReader(""), cancel: cancel}
+	var err error
+	c.to, err = storage.CreateDisksIn(c.dir, "a", s.hello.Disks, nil)
+	check.Must(t, err)
+	t.Cleanup(func() { c.to.Close() })
+	prepare(c)
+	return c, CopyLocally(ctx, s.node, s.hello, s.disks, []io.ReaderAt{nil, c.base}, c.to, func(left uint64) error {
+		c.left = append(c.left, left)
+		return c.progress
+	})
+}
+
+func TestLocalSeedEqualsItsSource(t *testing.T) {
+	s := newSite(t, t.TempDir())
+	c, err := copyOf(t, s.sender, func(*localCopy) {})
+	check.Must(t, err)
+	want, wantErr := os.ReadFile(s.replica.Path(0))
+	got, err := os.ReadFile(c.to.Path(0))
+	check.Must(t, errors.Join(wantErr, err))
+	if commit := storage.Inspect(c.dir).Commit; commit != (wire.Moment{Session: "a", Epoch: s.epoch}) || !bytes.Equal(got, want) {
+		t.Errorf("got a seed at %v, want an equal one at epoch %d", commit, s.epoch)
+	}
+	if size := s.hello.Disks[0].Size; !slices.Equal(c.left[:2], []uint64{size, size - mib}) {
+		t.Errorf("got %v bytes left, want them to fall from %d", c.left, size)
+	}
+}
+
+type unreadableBase struct{}
+
+func (unreadableBase) ReadAt([]byte, int64) (int, error) { return 0, iotest.ErrTimeout }
+
+func TestFailedLocalSeedClaimsNoCommit(t *testing.T) {
+	for want, prepare := range map[string]func(*localCopy){
+		node.ErrBaseLost.Error():        func(*localCopy) {},
+		context.Canceled.Error():        func(c *localCopy) { c.cancel() },
+		iotest.ErrTimeout.Error():       func(c *localCopy) { c.base = unreadableBase{} },
+		storage.ErrReplicaEnded.Error(): func(c *localCopy) { check.Must(t, c.disks.Freeze(0)) },
+		"not wanted":                    func(c *localCopy) { c.progress = errors.New("not wanted") },
+		"broken source":                 func(c *localCopy) { c.disks.Fail(errors.New("broken source")) },
+		"broken seed":                   func(c *localCopy) { c.to.Fail(errors.New("broken seed")) },
+		"worn out":                      func(c *localCopy) { c.node.Storage.NoteFailure(c.disks.Path(0), "worn out") },
+	} {
+		c, err := copyOf(t, jobOverBase(t).Sender, prepare)
+		if commit := storage.Inspect(c.dir).Commit; err == nil || !strings.Contains(err.Error(), want) || commit.Epoch != 0 {
+			t.Errorf("got %v and a seed at %v, want %q and no commit", err, commit, want)
+		}
+	}
+}
