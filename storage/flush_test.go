@@ -7,7 +7,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // A flush record of the new session would claim a commit that is not durable, or is not a replica's.
@@ -71,6 +73,18 @@ func TestFailoverDoesNotMergeAnUncommittedResync(t *testing.T) {
 		t.Error("the old copy was given up for a session that has ended")
 	}
 	l.wantBootable()
+}
+
+func TestFlushOfImagesSeesALostWrite(t *testing.T) {
+	v := volume.ForTest(t, 64*mib)
+	d, err := CreateDisksIn(v.Dir()+"/seed", "a", []wire.Disk{{Target: "vda", Size: mib}}, nil)
+	check.Must(t, err)
+	defer d.Close()
+	check.Must(t, errors.Join(d.FlushImages(), v.FailIO()))
+	check.Must(t, d.Add(0, payload(t, data(0, 0, 1, mib/2))))
+	if err := d.FlushImages(); !errors.Is(err, ErrBroken) {
+		t.Errorf("got %v, want %v", err, ErrBroken)
+	}
 }
 
 func TestPowerCutKeepsTheLastFlush(t *testing.T) {

@@ -849,7 +849,7 @@ paths:
       x-required-role: root
   /v1/agent/domains/{name}/replica/flatten:
     post:
-      description: 'Required role: root.'
+      description: 'The body has the new storage pool of each disk that is moved, by target. Required role: root.'
       operationId: post-v1-agent-domains-name-replica-flatten
       parameters:
         - in: path
@@ -868,6 +868,15 @@ paths:
           name: start
           schema:
             type: string
+      requestBody:
+        content:
+          application/json:
+            schema:
+              additionalProperties:
+                type: string
+              type:
+                - object
+                - "null"
       responses:
         "200":
           content:

@@ -182,10 +182,15 @@ func (a *Agent) flattenReplica(ctx context.Context, job *moveJob) (await func())
 	if p.Keeper == "" || !slices.ContainsFunc(slices.Collect(maps.Values(p.Origins)), onKeeper) {
 		return func() {}
 	}
+	all, _ := image.Pools(ctx, a.node.Libvirt) // Without them, a new replica would go to disk_dir too.
+	pools := map[string]string{}
+	for _, d := range job.State().disks {
+		pools[d.Target] = image.PoolOf(ctx, all, filepath.Dir(d.To)) // The image does not exist yet.
+	}
 	ask := func(start bool) (uint64, error) {
 		ctx, cancel := context.WithTimeout(ctx, flattenPatience)
 		defer cancel()
-		return a.node.Host(s.Nodes[p.Keeper]).FlattenReplica(ctx, p.Domain, p.Generation, start)
+		return a.node.Host(s.Nodes[p.Keeper]).FlattenReplica(ctx, p.Domain, p.Generation, start, pools)
 	}
 	started := make(chan error, 1)
 	a.work.Go(func() {

@@ -126,6 +126,9 @@ func TestOnlyARunningMoveProtectsItsDestination(t *testing.T) {
 }
 
 func TestMoveWaitsWhileTheReplicaIsFlattened(t *testing.T) {
+	libvirt, err := virt.Open(t.Context(), "test:///default")
+	check.Must(t, err)
+	defer libvirt.Close()
 	onKeeper := core.Origin{Host: "h2"}
 	slow := func(polls int) (uint64, error) { time.Sleep(40 * time.Second); return uint64(400 - 100*polls), nil }
 	for name, c := range map[string]struct {
@@ -151,14 +154,19 @@ func TestMoveWaitsWhileTheReplicaIsFlattened(t *testing.T) {
 			cluster.Do("test", core.Command{Kind: core.GoSolo})
 			cluster.Edit("test", func(p *core.Protection) { p.Keeper, p.Origins = c.keeper, map[string]core.Origin{"vda": c.origin} })
 			a := newAgent(t)
-			a.node.Cluster = cluster
-			job := startMove(t, a, moveTarget{}, false, nil)
+			a.node.Cluster, a.node.Libvirt = cluster, libvirt
+			job := startMove(t, a, moveTarget{request: apiv1.DiskMoveRequest{Dir: "/default-pool"}}, false, nil)
 			setProgress(job, "", 7, 9)
 			progress := func() string { return fmt.Sprintf("%d/%d", job.State().disks[0].Copied, job.State().disks[0].Total) }
 
 			polls, shown := 0, []string{}
 			a.node.Host = func(n core.Node) hosts.Host {
-				return hosts.Host{FlattenReplica: func(_ context.Context, guest string, generation uint64, start bool) (uint64, error) {
+				return hosts.Host{FlattenReplica: func(
+					_ context.Context, guest string, generation uint64, start bool, pools map[string]string,
+				) (uint64, error) {
+					if pools[""] != "default-pool" {
+						t.Errorf("%s: got the pools %v, want that of the destination", name, pools)
+					}
 					if c.answer == nil || n.Name != "h2" || generation != cluster.Guest(guest).Generation || start != (polls == 0) {
 						t.Errorf("%s: got an unexpected request to %s after %d others", name, n.Name, polls)
 						return 0, nil

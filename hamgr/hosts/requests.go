@@ -139,7 +139,8 @@ type Host struct {
 
 	// FlattenReplica returns how many bytes of a guest's stale replica this host still has to copy from overlays to raw
 	// files, or 0 if that has ended. With start, it begins that copy. The guest must have no replica in the generation.
-	FlattenReplica func(ctx context.Context, name string, generation uint64, start bool) (
+	// The body has the new storage pool of each disk that is moved, by target.
+	FlattenReplica func(ctx context.Context, name string, generation uint64, start bool, pools map[string]string) (
 		uint64, error,
 	) `route:"POST /v1/agent/domains/{name}/replica/flatten?generation&start"`
 

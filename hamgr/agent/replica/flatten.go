@@ -27,8 +27,11 @@ import (
 var errNotSolo = errors.New("the guest is no longer waiting for a move of its disks")
 
 // FlattenReplica returns how many bytes of a guest's disks are left to flatten, or 0 if that has ended for any reason.
-// With start, it first begins to flatten them, unless it is doing so already.
-func (h *Host) FlattenReplica(ctx context.Context, name string, generation uint64, start bool) (left uint64, err error) {
+// With start, it first begins to flatten them, unless it is doing so already. pools has the new wire.Disk.Pool of each
+// disk that is moved, by target.
+func (h *Host) FlattenReplica(
+	ctx context.Context, name string, generation uint64, start bool, pools map[string]string,
+) (left uint64, err error) {
 	wait.Within(ctx, catchUpTimeout, node.Pause, func() bool {
 		return h.node.Cluster.State().Protections[name].Generation >= generation
 	})
@@ -38,7 +41,7 @@ func (h *Host) FlattenReplica(ctx context.Context, name string, generation uint6
 			return errNotSolo
 		}
 		if start && (s.seed == nil || s.seed.left.Load() == 0) {
-			s.startFlattening(p)
+			s.startFlattening(p, pools)
 		}
 		if s.seed != nil {
 			left = s.seed.left.Load()
@@ -54,7 +57,7 @@ func (h *Host) soloIn(name string, generation uint64) (core.Protection, bool) {
 	return p, p.Generation == generation && p.Phase == core.Solo && p.Primary != h.node.Name
 }
 
-func (s *slot) startFlattening(p core.Protection) {
+func (s *slot) startFlattening(p core.Protection, pools map[string]string) {
 	h := s.host
 	s.endSeed()
 	s.discard() // The slot may not have heard of the end of the session yet.
@@ -69,7 +72,7 @@ func (s *slot) startFlattening(p core.Protection) {
 		defer in.left.Store(0)
 		defer cancel()
 		began := time.Now()
-		err := h.flatten(ctx, p, func(left uint64) error {
+		err := h.flatten(ctx, p, pools, func(left uint64) error {
 			in.left.Store(left + 1)
 			if _, isSolo := h.soloIn(p.Domain, p.Generation); !isSolo { // The janitor may have to offer the stale replica.
 				return errNotSolo
@@ -85,18 +88,22 @@ func (s *slot) startFlattening(p core.Protection) {
 }
 
 // flatten makes the seed. An error of progress ends it.
-func (h *Host) flatten(ctx context.Context, p core.Protection, progress func(left uint64) error) error {
+func (h *Host) flatten(ctx context.Context, p core.Protection, pools map[string]string, progress func(left uint64) error) error {
 	from, stored, err := h.openToFlatten(p)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	hello := wire.Hello{
-		Seed: true, Domain: p.Domain, UUID: p.UUID, Generation: p.Generation, Session: stored.Session, Disks: stored.Disks,
+	hello := wire.Hello{Seed: true, Domain: p.Domain, UUID: p.UUID, Generation: p.Generation, Session: stored.Session}
+	if hello.Disks, err = seed.WithUsage(stored.Disks, from); err != nil {
+		return err
 	}
 
 	bases := make([]io.ReaderAt, len(hello.Disks))
 	for i, disk := range hello.Disks {
+		if pool, isMoved := pools[disk.Target]; isMoved {
+			hello.Disks[i].Pool = pool
+		}
 		if base, isOverlay := from.Bases().Of(disk.Target); isOverlay {
 			reader, err := h.OpenBase(ctx, base, surveyLimit)
 			if err != nil {
@@ -134,6 +141,9 @@ func (h *Host) openToFlatten(p core.Protection) (*storage.Disks, *wire.Hello, er
 	if len(c.Info.Bases) == 0 || c.Diverged { // Its seed would not count as diverged.
 		return nil, nil, errors.New("it has no overlays, or has diverged")
 	}
+	if c.DirGeneration >= p.Generation {
+		return nil, nil, errors.New("it is not older than its seed would be")
+	}
 	if err := errors.Join(h.checkPools(c), c.Info.CheckResumable()); err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", c.Dir, err)
 	}
@@ -143,7 +153,24 @@ func (h *Host) openToFlatten(p core.Protection) (*storage.Disks, *wire.Hello, er
 
 // flattenedInVain reports whether c is the seed of a replica that can stay on its bases, because the move has failed.
 func (p *plan) flattenedInVain(c diskstore.Copy) bool {
-	return c.State == core.CopyInconsistent && slices.ContainsFunc(p.copies, func(source diskstore.Copy) bool {
-		return source.Bootable() && len(source.Info.Bases) > 0 && source.Info.Commit == c.Info.Commit && p.liesOn(source)
+	return slices.ContainsFunc(p.copies, func(source diskstore.Copy) bool {
+		return source.Bootable() && len(source.Info.Bases) > 0 && isSeedOf(c, source) && p.liesOn(source)
 	})
+}
+
+func isSeedOf(c, source diskstore.Copy) bool {
+	return c.State == core.CopyInconsistent && c.Info.Commit == source.Info.Commit
+}
+
+// removeSeedsOf deletes the seeds of a replica that is being booted. They have no writes of their own, but would be kept
+// as diverged copies. The boot does not wait for that.
+func (h *Host) removeSeedsOf(source diskstore.Copy, copies []diskstore.Copy) {
+	for _, c := range copies {
+		if isSeedOf(c, source) {
+			h.work.Go(func() {
+				_, err := storage.Remove(c.Dir)
+				h.node.Log.Info("deleting a seed of the booted replica", "domain", c.Domain, "dir", c.Dir, "err", err)
+			})
+		}
+	}
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hamgr/hamgr/hamgr/agent/diskstore"
+	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/core"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
@@ -26,6 +28,7 @@ type movingSite struct {
 	ownSite
 	bases   *countedBases
 	overlay string
+	pools   map[string]string
 }
 
 var staleCommit = wire.Moment{Session: "b", Epoch: 1}
@@ -47,7 +50,7 @@ func (c movingSite) retire() {
 
 func (c movingSite) ask(start bool) uint64 {
 	c.t.Helper()
-	left, err := c.FlattenReplica(c.t.Context(), "g1", c.guest().Generation, start)
+	left, err := c.FlattenReplica(c.t.Context(), "g1", c.guest().Generation, start, c.pools)
 	must(c.t, err)
 	return left
 }
@@ -207,7 +210,7 @@ func TestOnlyAGuestThatRunsAloneElsewhereIsFlattened(t *testing.T) {
 		c := newMovingSite(t)
 		generation := c.guest().Generation
 		c.edit(change)
-		if _, err := c.FlattenReplica(t.Context(), "g1", generation, true); !errors.Is(err, errNotSolo) {
+		if _, err := c.FlattenReplica(t.Context(), "g1", generation, true, nil); !errors.Is(err, errNotSolo) {
 			t.Errorf("%s: got %v, want %v", name, err, errNotSolo)
 		}
 	}
@@ -255,4 +258,49 @@ func TestInterruptedFlatteningLeavesTheStaleReplica(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFlattenedSeedIsPlacedLikeANewReplica(t *testing.T) {
+	for want, pools := range map[string]map[string]string{"ssd": {"vda": "ssd"}, "": {"vda": ""}, "former": {"vdb": "ssd"}} {
+		c := newMovingSite(t)
+		c.changeStoredHello(func(h *wire.Hello) { h.Disks[0].Pool, h.Disks[0].Allocated = "former", 0 })
+		var placed wire.Disk
+		c.pools, c.Place = pools, func(_ context.Context, _ *node.Node, _ diskstore.Guest, disks []wire.Disk) storage.Pools {
+			placed = disks[0]
+			return nil
+		}
+		if c.flattenAll(); placed.Pool != want || placed.Allocated == 0 {
+			t.Errorf("got %+v, want the pool %q and the size of the overlay", placed, want)
+		}
+	}
+}
+
+func TestReplicaIsNotFlattenedOntoItself(t *testing.T) {
+	c := newMovingSite(t)
+	c.edit(func(p *core.Protection) { p.Generation = storage.Inspect(c.beside("")).Hello.Generation })
+	if log := c.flattenAll(); !strings.Contains(log, "not older than its seed") {
+		t.Errorf("got the log %q, want a refusal", log)
+	}
+	wantExists(t, true, c.overlay)
+}
+
+func TestBootOfAStaleReplicaDeletesOnlyItsSeed(t *testing.T) {
+	c := newMovingSite(t)
+	c.flattenAll()
+	own, other := c.node.Disks().CopyDir(g1, c.guest().Generation), c.node.Disks().CopyDir(g1, 99)
+	d, err := storage.CreateDisksIn(other, "s", vda(64, 1), nil)
+	must(t, err)
+	d.KeepUnfinished()
+	must(t, errors.Join(d.Reached(wire.Moment{Session: "s", Epoch: 1}), d.Close()))
+
+	p := c.guest()
+	p.Spare = c.findStale(t.Context(), c.State(), p)
+	p.Primary, p.Phase, p.Generation = "h2", core.Recovering, p.Generation+2
+	r, err := c.loadCopy(p)
+	must(t, err)
+	defer r.disks.Close()
+	c.work.Wait()
+	wantExists(t, false, filepath.Join(own, "vda.raw"))
+	wantExists(t, true, d.Path(0))
+	wantExists(t, true, r.disks.Path(0))
 }

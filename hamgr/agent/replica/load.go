@@ -86,6 +86,7 @@ func (h *Host) moveStale(p core.Protection, to string) error {
 		h.reportStaleLost(guestOf(p), errWorseCopy.Error())
 		return errWorseCopy
 	}
+	h.removeSeedsOf(c, copies)
 	return storage.Move(c.Dir, to)
 }
 

@@ -3,7 +3,9 @@ package seed
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/internal/inflight"
@@ -11,6 +13,9 @@ import (
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 )
+
+// basesPatience is how long a local seed waits to learn that its bases are unchanged.
+const basesPatience = 10 * time.Second
 
 // CopyLocally makes a seed of a replica that receives no commits, on the same host. h describes the replica's session,
 // and bases is as in storage.Disks.Follow. It reports the bytes of the disks that are left before each write, and ends
@@ -52,8 +57,15 @@ func CopyLocally(
 		return err
 	}
 
-	// What has been read from failed storage, or from a base that has changed, cannot be trusted.
-	if err := cmp.Or(n.Storage.Failed(node.ImagesOf(from, h)...), n.CheckRead(ctx, h.UUID, from.Bases())); err != nil {
+	// What has been read from failed storage, or from a base that may have changed, cannot be trusted.
+	wait.Within(ctx, basesPatience, passInterval, func() bool {
+		err = n.CheckBases(ctx, h.UUID, from.Bases())
+		return err == nil || errors.Is(err, node.ErrBaseLost)
+	})
+	if err := cmp.Or(n.Storage.Failed(node.ImagesOf(from, h)...), err); err != nil {
+		return err
+	}
+	if err := to.FlushImages(); err != nil { // Nobody would see a write-back error once the seed is closed.
 		return err
 	}
 	return to.Reached(wire.Moment{Session: h.Session, Epoch: epoch})

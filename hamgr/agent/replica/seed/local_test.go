@@ -10,11 +10,14 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/storage"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
+	"github.com/hamgr/hamgr/test/volume"
 )
 
 // localCopy holds the arguments of CopyLocally.
@@ -78,5 +81,36 @@ func TestFailedLocalSeedClaimsNoCommit(t *testing.T) {
 		if commit := storage.Inspect(c.dir).Commit; err == nil || !strings.Contains(err.Error(), want) || commit.Epoch != 0 {
 			t.Errorf("got %v and a seed at %v, want %q and no commit", err, commit, want)
 		}
+	}
+}
+
+func TestLocalSeedWaitsBrieflyForUnknownBases(t *testing.T) {
+	for known, want := range map[time.Duration]time.Duration{time.Second: time.Second, time.Hour: basesPatience} {
+		s := jobOverBase(t).Sender
+		loop := s.node.Libvirt.Images.Own // The records of the bases cannot be read through it.
+		check.Must(t, errors.Join(os.Remove(loop), os.Symlink(loop, loop)))
+		synctest.Test(t, func(t *testing.T) {
+			defer time.AfterFunc(known, func() { os.Remove(loop) }).Stop()
+			began := time.Now()
+			c, err := copyOf(t, s, func(*localCopy) {})
+			took, lost := time.Since(began).Truncate(time.Second), errors.Is(err, node.ErrBaseLost)
+			if err == nil || lost != (known == want) || took != want || storage.Inspect(c.dir).Commit.Epoch != 0 {
+				t.Errorf("got %v after %v, want a failure after %v and no commit", err, took, want)
+			}
+		})
+	}
+}
+
+func TestLocalSeedIsFlushedBeforeItClaimsACommit(t *testing.T) {
+	s, v := newSite(t, t.TempDir()), volume.ForTest(t, 64*mib)
+	c, err := copyOf(t, s.sender, func(c *localCopy) {
+		var err error
+		c.dir = v.Dir() + "/seed"
+		check.Must(t, c.to.Close())
+		c.to, err = storage.CreateDisksIn(c.dir, "a", c.hello.Disks, nil)
+		check.Must(t, errors.Join(err, v.FailIO()))
+	})
+	if commit := storage.Inspect(c.dir).Commit; !errors.Is(err, storage.ErrBroken) || commit.Epoch != 0 {
+		t.Errorf("got %v and a seed at %v, want a broken one without a commit", err, commit)
 	}
 }

@@ -110,24 +110,36 @@ func (j *job) send(ctx context.Context) error {
 	return s.sendPasses(follower, images)
 }
 
+// WithUsage returns the disks of a replica with the space that their seed would take now.
+func WithUsage(disks []wire.Disk, replica *storage.Disks) ([]wire.Disk, error) {
+	disks = slices.Clone(disks)
+	for i := range disks {
+		var stat unix.Stat_t
+		if err := unix.Stat(replica.Path(i), &stat); err != nil {
+			return nil, fmt.Errorf("stat %s: %w", replica.Path(i), err)
+		}
+		used := uint64(stat.Blocks) * 512                                   // st_blocks counts units of 512 bytes.
+		if _, isOverlay := replica.Bases().Of(disks[i].Target); isOverlay { // The primary has also counted the base.
+			used = max(used, disks[i].Allocated)
+		}
+		disks[i].Allocated = used
+	}
+	return disks, nil
+}
+
 // greet describes the disks, with the space that they take now.
 func (s *stream) greet() error {
+	disks, err := WithUsage(s.hello.Disks, s.disks)
+	if err != nil {
+		return err
+	}
 	h := wire.Hello{
 		Seed: true, Domain: s.hello.Domain, UUID: s.hello.UUID, Primary: s.hello.Primary,
 		Generation: s.hello.Generation,
-		RaftIndex:  s.node.Cluster.State().Index, Session: s.hello.Session, Disks: slices.Clone(s.hello.Disks),
+		RaftIndex:  s.node.Cluster.State().Index, Session: s.hello.Session, Disks: disks,
 	}
-	for i := range h.Disks {
-		var stat unix.Stat_t
-		if err := unix.Stat(s.disks.Path(i), &stat); err != nil {
-			return fmt.Errorf("stat %s: %w", s.disks.Path(i), err)
-		}
-		used := uint64(stat.Blocks) * 512                                     // st_blocks counts units of 512 bytes.
-		if _, isOverlay := s.disks.Bases().Of(h.Disks[i].Target); isOverlay { // The primary has also counted the base.
-			used = max(used, h.Disks[i].Allocated)
-		}
-		h.Disks[i].Allocated = used
-		s.total += h.Disks[i].Allocated
+	for _, disk := range disks {
+		s.total += disk.Allocated
 	}
 
 	_, remove := node.DiskTime(h.Disks)
