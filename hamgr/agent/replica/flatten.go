@@ -168,9 +168,22 @@ func (h *Host) removeSeedsOf(source diskstore.Copy, copies []diskstore.Copy) {
 	for _, c := range copies {
 		if isSeedOf(c, source) {
 			h.work.Go(func() {
-				_, err := storage.Remove(c.Dir)
-				h.node.Log.Info("deleting a seed of the booted replica", "domain", c.Domain, "dir", c.Dir, "err", err)
+				h.node.Log.Info("deleting a seed of the booted replica", "domain", c.Domain, "dir", c.Dir, "err", h.removeUnused(c))
 			})
 		}
 	}
+}
+
+// removeUnused deletes a copy, unless an operator has given it to a guest or put an overlay on it.
+func (h *Host) removeUnused(c diskstore.Copy) error {
+	overlay, err := storage.Dependent(c.Dir)
+	used, useErr := h.deletion(context.Background(), c, "").InUse(c.Info.Files)
+	if err := errors.Join(err, useErr); err != nil {
+		return err
+	}
+	if used || overlay != "" {
+		return diskstore.ErrInUse
+	}
+	_, err = storage.Remove(c.Dir)
+	return err
 }

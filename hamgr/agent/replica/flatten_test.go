@@ -19,6 +19,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/internal/inflight"
 	"github.com/hamgr/hamgr/storage"
+	"github.com/hamgr/hamgr/storage/qcow2"
 	"github.com/hamgr/hamgr/storage/wire"
 	"github.com/hamgr/hamgr/test/check"
 )
@@ -303,4 +304,20 @@ func TestBootOfAStaleReplicaDeletesOnlyItsSeed(t *testing.T) {
 	wantExists(t, false, filepath.Join(own, "vda.raw"))
 	wantExists(t, true, d.Path(0))
 	wantExists(t, true, r.disks.Path(0))
+}
+
+func TestSeedUnderAnOverlayIsKept(t *testing.T) {
+	c := newMovingSite(t)
+	c.flattenAll()
+	dir := c.node.Disks().CopyDir(g1, c.guest().Generation)
+	f, err := os.Create(filepath.Join(dir, "rescue.qcow2"))
+	must(t, err)
+	defer f.Close()
+	w, err := qcow2.NewWriter(f, 64*unit, "vda.raw")
+	must(t, err)
+	must(t, w.Close())
+	if err := c.removeUnused(diskstore.Copy{Dir: dir}); !errors.Is(err, diskstore.ErrInUse) {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	wantExists(t, true, filepath.Join(dir, "vda.raw"))
 }
