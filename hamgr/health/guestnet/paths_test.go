@@ -187,7 +187,8 @@ func TestPingSurvivesTheLossOfItsLink(t *testing.T) {
 			defer w.mu.Unlock()
 			w.connect(hostnet.Access{})
 		})
-		if w.ping(s.t.Context(), peerAddress) || w.ping(s.t.Context(), peerAddress) || stub.sent != 1 {
+		during := w.ping(s.t.Context(), peerAddress)
+		if after := w.ping(s.t.Context(), peerAddress); during || after || stub.sent != 1 {
 			s.t.Errorf("got a reply or %d requests, want one request without a reply", stub.sent)
 		}
 	})
