@@ -168,7 +168,9 @@ func (h *Host) removeSeedsOf(source diskstore.Copy, copies []diskstore.Copy) {
 	for _, c := range copies {
 		if isSeedOf(c, source) {
 			h.work.Go(func() {
-				h.node.Log.Info("deleting a seed of the booted replica", "domain", c.Domain, "dir", c.Dir, "err", h.removeUnused(c))
+				if err := h.removeUnused(c); err != nil {
+					h.node.Log.Warn("keeping a seed of the booted replica", "domain", c.Domain, "dir", c.Dir, "cause", err)
+				}
 			})
 		}
 	}

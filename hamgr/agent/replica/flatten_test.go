@@ -285,39 +285,42 @@ func TestReplicaIsNotFlattenedOntoItself(t *testing.T) {
 	wantExists(t, true, c.overlay)
 }
 
-func TestBootOfAStaleReplicaDeletesOnlyItsSeed(t *testing.T) {
-	c := newMovingSite(t)
-	c.flattenAll()
-	own, other := c.node.Disks().CopyDir(g1, c.guest().Generation), c.node.Disks().CopyDir(g1, 99)
-	d, err := storage.CreateDisksIn(other, "s", vda(64, 1), nil)
-	must(t, err)
-	d.KeepUnfinished()
-	must(t, errors.Join(d.Reached(wire.Moment{Session: "s", Epoch: 1}), d.Close()))
+func TestBootOfAStaleReplicaDeletesOnlyItsUnusedSeed(t *testing.T) {
+	for _, user := range []string{"", "a guest", "an overlay"} {
+		t.Run("used by "+user, func(t *testing.T) {
+			c := newMovingSite(t)
+			c.flattenAll()
+			own, other := c.node.Disks().CopyDir(g1, c.guest().Generation), c.node.Disks().CopyDir(g1, 99)
+			d, err := storage.CreateDisksIn(other, "s", vda(64, 1), nil)
+			must(t, err)
+			d.KeepUnfinished()
+			must(t, errors.Join(d.Reached(wire.Moment{Session: "s", Epoch: 1}), d.Close()))
+			switch user {
+			case "a guest":
+				c.defineGuestOn(filepath.Join(own, "vda.raw"))
+			case "an overlay":
+				f, err := os.Create(filepath.Join(own, "rescue.qcow2"))
+				must(t, err)
+				w, err := qcow2.NewWriter(f, 64*unit, "vda.raw")
+				must(t, err)
+				must(t, errors.Join(w.Close(), f.Close()))
+			}
 
-	p := c.guest()
-	p.Spare = c.findStale(t.Context(), c.State(), p)
-	p.Primary, p.Phase, p.Generation = "h2", core.Recovering, p.Generation+2
-	r, err := c.loadCopy(p)
-	must(t, err)
-	defer r.disks.Close()
-	c.work.Wait()
-	wantExists(t, false, filepath.Join(own, "vda.raw"))
-	wantExists(t, true, d.Path(0))
-	wantExists(t, true, r.disks.Path(0))
-}
-
-func TestSeedUnderAnOverlayIsKept(t *testing.T) {
-	c := newMovingSite(t)
-	c.flattenAll()
-	dir := c.node.Disks().CopyDir(g1, c.guest().Generation)
-	f, err := os.Create(filepath.Join(dir, "rescue.qcow2"))
-	must(t, err)
-	defer f.Close()
-	w, err := qcow2.NewWriter(f, 64*unit, "vda.raw")
-	must(t, err)
-	must(t, w.Close())
-	if err := c.removeUnused(diskstore.Copy{Dir: dir}); !errors.Is(err, diskstore.ErrInUse) {
-		t.Errorf("got %v, want a refusal", err)
+			p := c.guest()
+			p.Spare = c.findStale(t.Context(), c.State(), p)
+			p.Primary, p.Phase, p.Generation = "h2", core.Recovering, p.Generation+2
+			log := c.loggedDuring(func() {
+				r, err := c.loadCopy(p)
+				must(t, err)
+				defer r.disks.Close()
+				c.work.Wait()
+				wantExists(t, true, r.disks.Path(0))
+			})
+			wantExists(t, user != "", filepath.Join(own, "vda.raw"))
+			wantExists(t, true, d.Path(0))
+			if strings.Contains(log, diskstore.ErrInUse.Error()) != (user != "") {
+				t.Errorf("got the log %q, want it to say why a seed is kept", log)
+			}
+		})
 	}
-	wantExists(t, true, filepath.Join(dir, "vda.raw"))
 }

@@ -65,7 +65,7 @@ func CopyLocally(
 	if err := cmp.Or(n.Storage.Failed(node.ImagesOf(from, h)...), err); err != nil {
 		return err
 	}
-	if err := to.FlushImages(); err != nil { // Nobody would see a write-back error once the seed is closed.
+	if err := to.FlushImages(); err != nil { // A write-back error would be lost once the seed is closed.
 		return err
 	}
 	return to.Reached(wire.Moment{Session: h.Session, Epoch: epoch})
