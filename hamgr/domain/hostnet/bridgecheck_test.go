@@ -27,9 +27,9 @@ func TestCheckBridges(t *testing.T) {
 	must(bridge.PlugIn("br0", "eth1"))
 
 	primary.Enter()
-	theirs, err := Bridges(t.Context(), []NIC{{Tap: "vnet0", Bridge: "br0"}})
-	if err != nil || len(theirs) != 1 || theirs[0].MAC == "" || theirs[0].Filters != "" {
-		t.Fatalf("got the bridges %+v (%v), want one that sends probes and has no filters", theirs, err)
+	theirs, err := Bridges(t.Context(), []NIC{{Tap: "vnet0", Bridge: "br0", LibvirtNetwork: "lan"}})
+	if err != nil || len(theirs) != 1 || theirs[0].MAC == "" || theirs[0].Filters != "" || theirs[0].Network != "lan" {
+		t.Fatalf("got the bridges %+v (%v), want one of the network lan that sends probes and has no filters", theirs, err)
 	}
 
 	backup.Enter()
