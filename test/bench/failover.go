@@ -139,11 +139,12 @@ func (g watchedGuest) drains(ctx context.Context) error {
 			return err
 		}
 		gaps, own = append(gaps, gap), append(own, ms(firstAfter(samples, running).Sub(running)))
-		g.say("drain %d of %d: longest gap %.0f ms, %.0f of it from the guest running to its answer", i+1, drains, gap, own[i])
+		g.say("drain %d of %d: longest gap %.0f ms, %.0f of it from the guest's start to its response", i+1, drains, gap, own[i])
 	}
 	return g.Add(Figure{Name: "drain of one VM, longest gap", Value: quantile(gaps, 1), Unit: "ms", Samples: len(gaps),
 		Parts: map[string]float64{"p50": median(gaps), "guest_p50": median(own), "guest_max": quantile(own, 1)},
-		How:   "between two answers on one TCP connection, the worst of all drains; nothing lost. guest: of that, from the guest running to its answer; its emulator translates all code anew, which KVM does not do"})
+		How: "between two responses on one TCP connection, in the worst drain. The guest's part lasts from its start to its " +
+			"response, because its emulator must translate all code again"})
 }
 
 // busy keeps both cores, or all there are, busy: nobody may be suspected for that.

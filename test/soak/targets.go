@@ -43,7 +43,7 @@ var platforms = []string{"12", "13", "13-backports", "testing", "qemu-update", "
 var benchmarks = []string{
 	"site",
 	"overhead", "sustained", "large", "failover", "upload", "hosts", "scale", "annex",
-	"backup", "snapshot", "drain", "disk", "jobs",
+	"backup", "incremental", "snapshot", "drain", "disk", "jobs",
 }
 
 // makeJobs returns the jobs that run a target of the Makefile.
