@@ -58,7 +58,7 @@ var slowTests = map[cost][]string{
 	},
 	onEmulatedKVM: {
 		"TestDisksStayInTheirPoolsWithAppArmor", "TestEncryptedWithAGuard", "TestGracePeriods",
-		"TestGuestKeepsItsImageWithAppArmor", "TestHostWithKVMLosesPower", "TestMemoryBlocks", "TestMemoryBlocksPowerOff",
+		"TestGuestKeepsItsImageWithAppArmor", "TestHostWithKVMLosesPower", "TestMemoryBlocks",
 		"TestTSCKeepsTimeWithoutAnAgent", "TestTunedGuestKeepsTime", "TestTunedGuestWithKVM", "TestWindowsHardware",
 	},
 }

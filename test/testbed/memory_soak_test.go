@@ -133,27 +133,6 @@ func TestMemoryBlocks(t *testing.T) {
 	}
 }
 
-// TestMemoryBlocksPowerOff is the shortest path through TestMemoryBlocks, on hosts that have KVM on any machine.
-func TestMemoryBlocksPowerOff(t *testing.T) {
-	b := own(t, Options{Hosts: 3, Kind: lab.KVM, Config: slowHosts}, 3)
-	giveHugePages(t, b, 64)
-	g := b.g1(384)
-	g.CPUs = 2
-	startWith(t, b, g, mixedMemory, privateDIMM)
-	fillMemory(t, b, 16)
-	c := protect(t, b)
-	p := protectedNow(t, b)
-	t.Logf("protected: %s -> %s", p.Primary, p.Backup)
-	powerOff(t, b, p.Primary)
-	runsOn(t, b, p.Backup)
-	waitAnswers(t, c, 20)
-	checkMemory(t, b)
-	verdict(t, c)
-	t.Log(saidOn(t, b, p.Backup, "virsh qemu-monitor-command g1 --hmp 'info kvm'"))
-	blocks := saidOn(t, b, p.Backup, "virsh qemu-monitor-command g1 --hmp info ramblock | tr -s ' '")
-	wantText(t, "RAM blocks", blocks, "ram-node0 4 KiB", "ram-node1 2 MiB", "memdimm0 4 KiB")
-}
-
 // TestHugeMainMemory fails over a guest with huge pages and no NUMA cells, which keeps its memory and its page size.
 // Before that, a backup host that lacks the huge pages or a pinned CPU is refused.
 func TestHugeMainMemory(t *testing.T) {
