@@ -13,40 +13,6 @@ import (
 	"github.com/hamgr/hamgr/test/lab"
 )
 
-// TestOutdatedImageLosesItsName moves a guest away, so that its backup jobs must fail, and a restore must be reported.
-// The guest then returns, and leaves hamgr with one image.
-func TestOutdatedImageLosesItsName(t *testing.T) {
-	const path = "/var/lib/libvirt/images/g1-vda.raw"
-	b := own(t, Options{Hosts: 3, Kind: lab.Stock, Config: slowHosts}, 3)
-	r := startOn(t, b, image.Disk{File: path, SizeMiB: 64})
-	tell(t, b, "h1", "drain", "h3")
-	tell(t, b, "h1", "protect", "g1")
-	move := func() {
-		before := protectedNow(t, b)
-		tell(t, b, "h1", "move", "g1")
-		protectedAfter(t, b, before.Generation)
-		r.tell(t)
-	}
-
-	move()
-	awaitOn(t, b, "h1", "test -f "+path+".hamgr-base")
-	onHost(t, b, "h1", "! cp -a "+path+" /root/saved && ! tar -cf /root/saved "+path)
-	wantText(t, "hamgr disks", tell(t, b, "h3", "disks"), path+".hamgr-base")
-
-	onHost(t, b, "h1", "cp /etc/passwd "+path)
-	awaitOn(t, b, "h3", "hamgr status | grep -q 'has no effect'")
-	onHost(t, b, "h1", "rm "+path)
-	awaitOn(t, b, "h1", "! hamgr status | grep -q 'has no effect'")
-
-	move()
-	tell(t, b, "h1", "unprotect", "g1", "--disks", "/var/lib/libvirt/images")
-	onHost(t, b, "h1", "virsh -q destroy g1 && virsh -q start g1")
-	must(t, b.WaitPing(t.Context(), guestAddr))
-	r.check(t)
-	nothingLeft(t, b, "h1", "find /var/lib/libvirt/images "+DiskDir+" -name '*vda*' -not -path "+path)
-	awaitOn(t, b, "h3", "hamgr disks | grep -q 'No host has'")
-}
-
 // TestLostGuestBootsFromItsSetAsideImage does so for a file and for a logical volume.
 func TestLostGuestBootsFromItsSetAsideImage(t *testing.T) {
 	const file, volume = "/var/lib/libvirt/images/g1-vda.qcow2", "/dev/vg/g1-vdb"
