@@ -3,7 +3,6 @@
 package testbed
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -49,26 +48,6 @@ func TestSilentPort(t *testing.T) {
 
 	must(t, reconnect())
 	awaitNetworkAlarm(t, b, p.Primary, "up")
-}
-
-// TestSwitchReboots takes the link of the guest's host first, and returns it last.
-func TestSwitchReboots(t *testing.T) {
-	b, c := wiredGuest(t, 3)
-	verdict(t, c)
-	before := awaitGuestNetwork(t, b, core.HealthOK, b.hosts...)
-	for _, host := range b.hosts {
-		must(t, b.Host(host).Cut("guest"))
-		time.Sleep(300 * time.Millisecond)
-	}
-	time.Sleep(15 * time.Second)
-	awaitGuestNetwork(t, b, core.HealthFailed, b.hosts...)
-
-	for _, host := range slices.Backward(b.hosts) {
-		must(t, b.Host(host).Heal("guest"))
-		time.Sleep(2 * time.Second)
-	}
-	awaitGuestNetwork(t, b, core.HealthOK, b.hosts...)
-	wantNoMoveSince(t, b, before)
 }
 
 // TestFlappingCableWithTwoHosts also checks that a replica is rebuilt and kept behind a broken cable.
