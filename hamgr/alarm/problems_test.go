@@ -32,9 +32,7 @@ func TestBackupAlarm(t *testing.T) {
 	} {
 		c := core.Command{Kind: step.kind, Domain: "web1", Generation: 1, Cause: "no space",
 			Time: time.Now().Add(-step.age), OverdueAfter: step.overdueAfter}
-		if err := core.Apply(&s, uint64(i+1), c); err != nil {
-			t.Fatal(err)
-		}
+		check.Must(t, core.Apply(&s, uint64(i+1), c))
 		n, raised := found(s)[Backup+"/web1"]
 		if raised != (step.want != "") || !strings.Contains(n.Cause, step.want) {
 			t.Errorf("step %d: got the alarm %q, want %q", i, n.Cause, step.want)
@@ -230,9 +228,7 @@ func TestNeeded(t *testing.T) {
 
 		m, _ := l.nextMemo(c.State())
 		text, err := json.Marshal(m)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check.Must(t, err)
 
 		c.must(core.Command{Kind: core.AlarmsTold, Alarms: string(text)})
 		if l = begin(); len(l.lasting()) != 1 {
@@ -269,9 +265,7 @@ func TestNetworkAlarm(t *testing.T) {
 	const both = "hamgr.host.network/h1: UDP is closed; the MTU is too large\n"
 	expect("two faults", both)
 	memo, err := json.Marshal(l.memo(core.State{}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	check.Must(t, err)
 	if got := NetworkFaults(core.State{Alarms: string(memo)}); len(got) != 1 || got[0].Node != "h1" ||
 		got[0].Why != "UDP is closed; the MTU is too large" {
 		t.Errorf("the other nodes know: %+v", got)

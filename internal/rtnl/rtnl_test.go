@@ -72,9 +72,7 @@ func TestNobodyElseLists(t *testing.T) {
 			}
 			return err
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		check.Must(t, err)
 	}
 	if files < 200 {
 		t.Errorf("%d files were read: where are the others?", files)

@@ -14,16 +14,12 @@ import (
 func TestOnlyAnOpenTCPConnectionHasCounters(t *testing.T) {
 	dial := func(network, address string) net.Conn {
 		conn, err := net.Dial(network, address)
-		if err != nil {
-			t.Fatal(err)
-		}
+		check.Must(t, err)
 		t.Cleanup(func() { conn.Close() })
 		return conn
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	check.Must(t, err)
 	defer listener.Close()
 	address := listener.Addr().String()
 

@@ -44,9 +44,7 @@ func TestConfirm(t *testing.T) {
 		{"n\n", 1, "may be the only copy", "DELETE /v1/protections/web1", []string{"unprotect", "web1"}},
 	} {
 		person, tty, err := pty.Open()
-		if err != nil {
-			t.Fatal(err)
-		}
+		check.Must(t, err)
 		n := commandtest.New(t, func(ctx context.Context, args []string, out, _ io.Writer) int {
 			a := &App{Out: out, ErrOut: tty}
 			root := a.Root(AllCommands)
@@ -78,9 +76,7 @@ func TestConfirm(t *testing.T) {
 // TestNobodyToAsk checks that the service can drain its host with /dev/null as its input.
 func TestNobodyToAsk(t *testing.T) {
 	null, err := os.Open(os.DevNull)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check.Must(t, err)
 	defer null.Close()
 	if IsTerminal(null) {
 		t.Error("/dev/null is asked")
