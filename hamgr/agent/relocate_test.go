@@ -154,7 +154,8 @@ func TestMoveWaitsWhileTheReplicaIsFlattened(t *testing.T) {
 			cluster.Do("test", core.Command{Kind: core.GoSolo})
 			cluster.Edit("test", func(p *core.Protection) { p.Keeper, p.Origins = c.keeper, map[string]core.Origin{"vda": c.origin} })
 			a := newAgent(t)
-			a.node.Cluster, a.node.Libvirt = cluster, libvirt
+			var log strings.Builder
+			a.node.Cluster, a.node.Libvirt, a.node.Log = cluster, libvirt, slog.New(slog.NewTextHandler(&log, nil))
 			job := startMove(t, a, moveTarget{request: apiv1.DiskMoveRequest{Dir: "/default-pool"}}, false, nil)
 			setProgress(job, "", 7, 9)
 			progress := func() string { return fmt.Sprintf("%d/%d", job.State().disks[0].Copied, job.State().disks[0].Total) }
@@ -183,6 +184,9 @@ func TestMoveWaitsWhileTheReplicaIsFlattened(t *testing.T) {
 			took, got := time.Since(began).Truncate(time.Second), fmt.Sprint(slices.Compact(shown))
 			if took != c.took || got != cmp.Or(c.shown, "[]") || progress() != "7/9" {
 				t.Errorf("%s: got %v with %s and finally %s, want %v with %s and 7/9", name, took, got, progress(), c.took, c.shown)
+			}
+			if gaveUp := c.answer != nil && name != "slow progress"; strings.Contains(log.String(), "does not wait") != gaveUp {
+				t.Errorf("%s: got the log %q, want a cause only if the wait has failed", name, &log)
 			}
 		})
 	}

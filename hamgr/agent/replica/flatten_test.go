@@ -106,6 +106,9 @@ func TestFlattenedReplicaIsResumedFromABitmap(t *testing.T) {
 		if log := c.flattenAll(); !strings.Contains(log, "flattened the replica") || c.ask(false) != 0 || c.bases.closed.Load() != 1 {
 			t.Fatalf("got the log %q and %d closed bases, want a finished copy", log, c.bases.closed.Load())
 		}
+		if n := c.openFiles(); n > 0 {
+			t.Errorf("got %d open files, want none", n)
+		}
 		c.retire()
 		r := c.openSession("c", vda(64, 1), staleCommit)
 		wantForm(t, r, "vda.raw", protocol.ResyncBitmap)
@@ -169,6 +172,7 @@ func TestUnfitReplicaIsNotFlattened(t *testing.T) {
 	for want, change := range map[string]func(movingSite){
 		"has diverged":     func(c movingSite) { c.edit(func(p *core.Protection) { p.DisksSince = p.Generation }) },
 		"no bootable copy": func(c movingSite) { c.changeBase() },
+		"outside the":      func(c movingSite) { c.release() },
 		"no QEMU":          func(c movingSite) { c.bases.err = errors.New("no QEMU") },
 		"no space left":    func(c movingSite) { c.changeStoredHello(func(h *wire.Hello) { h.Disks[0].Allocated = 1 << 60 }) },
 		"cannot be resumed": func(c movingSite) {
@@ -230,6 +234,20 @@ func TestRequestsFollowARunningFlattening(t *testing.T) {
 	check.Until(t, "the copy has ended", func() bool { return c.ask(false) == 0 })
 }
 
+func TestFlatteningEndsTheSlotsFormerSession(t *testing.T) {
+	c := movingSite{ownSite: newOwnSite(t), bases: &countedBases{surveyErr: io.EOF}}
+	r := c.afterTheMove()
+	write(t, r)
+	c.commit(r)
+	enlist(r)
+	c.apply(core.Command{Kind: core.GoSolo})
+	c.OpenBase = c.bases.open
+	log := c.loggedDuring(func() { c.slots["g1"].startFlattening(c.guest(), nil) })
+	if n := c.openFiles(); n > 0 || !strings.Contains(log, "flattened the replica") {
+		t.Errorf("got %d open files and the log %q, want none and a finished copy", n, log)
+	}
+}
+
 func TestInterruptedFlatteningLeavesTheStaleReplica(t *testing.T) {
 	for name, interrupt := range map[string]func(c movingSite, release func()){
 		"the slot needs the disks": func(c movingSite, _ func()) {
@@ -286,7 +304,7 @@ func TestReplicaIsNotFlattenedOntoItself(t *testing.T) {
 }
 
 func TestBootOfAStaleReplicaDeletesOnlyItsUnusedSeed(t *testing.T) {
-	for _, user := range []string{"", "a guest", "an overlay"} {
+	for _, user := range []string{"", "a guest", "an overlay", "unknown guests"} {
 		t.Run("used by "+user, func(t *testing.T) {
 			c := newMovingSite(t)
 			c.flattenAll()
@@ -298,6 +316,8 @@ func TestBootOfAStaleReplicaDeletesOnlyItsUnusedSeed(t *testing.T) {
 			switch user {
 			case "a guest":
 				c.defineGuestOn(filepath.Join(own, "vda.raw"))
+			case "unknown guests":
+				c.node.Libvirt.Close()
 			case "an overlay":
 				f, err := os.Create(filepath.Join(own, "rescue.qcow2"))
 				must(t, err)
@@ -318,8 +338,8 @@ func TestBootOfAStaleReplicaDeletesOnlyItsUnusedSeed(t *testing.T) {
 			})
 			wantExists(t, user != "", filepath.Join(own, "vda.raw"))
 			wantExists(t, true, d.Path(0))
-			if strings.Contains(log, diskstore.ErrInUse.Error()) != (user != "") {
-				t.Errorf("got the log %q, want it to say why a seed is kept", log)
+			if strings.Contains(log, "keeping a seed") != (user != "") {
+				t.Errorf("got the log %q, want a warning only if the seed is kept", log)
 			}
 		})
 	}
