@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -217,6 +218,55 @@ func TestOnlyAGuestThatRunsAloneElsewhereIsFlattened(t *testing.T) {
 		c.edit(change)
 		if _, err := c.FlattenReplica(t.Context(), "g1", generation, true, nil); !errors.Is(err, errNotSolo) {
 			t.Errorf("%s: got %v, want %v", name, err, errNotSolo)
+		}
+	}
+}
+
+// laggingCluster returns an empty state for its first reads.
+type laggingCluster struct {
+	node.Cluster
+	reads *atomic.Int32
+}
+
+func (c laggingCluster) State() core.State {
+	if c.reads.Add(1) <= 3 {
+		return core.State{}
+	}
+	return c.Cluster.State()
+}
+
+func TestFlatteningWaitsForTheStateOfItsRequest(t *testing.T) {
+	c := newMovingSite(t)
+	c.node.Cluster = laggingCluster{c.node.Cluster, new(atomic.Int32)}
+	if log := c.flattenAll(); !strings.Contains(log, "flattened the replica") {
+		t.Errorf("got the log %q, want a finished copy", log)
+	}
+}
+
+func TestFlatteningEndsAnIncomingSeed(t *testing.T) {
+	c := movingSite{ownSite: ownSite{site: emptySite(t, core.ModeRestart, t.TempDir())}}
+	sender, _ := c.greetWithSeed()
+	c.apply(core.Command{Kind: core.GoSolo})
+	c.ask(true)
+	if err := sender.Sums(t.Context(), sumOfOnes); err == nil {
+		t.Error("the seed's connection is still open")
+	}
+}
+
+func TestOnlyTheSeedOfAUsableOverlayIsPassedOver(t *testing.T) {
+	for name, change := range map[string]func(seed, source *diskstore.Copy){
+		"":                    func(_, _ *diskstore.Copy) {},
+		"a complete copy":     func(seed, _ *diskstore.Copy) { seed.State = core.CopyUpToDate },
+		"another commit":      func(seed, _ *diskstore.Copy) { seed.Info.Commit.Epoch++ },
+		"a failed source":     func(_, source *diskstore.Copy) { source.State = core.CopyFailed },
+		"a source of its own": func(_, source *diskstore.Copy) { source.Info.Bases = nil },
+	} {
+		var seed, source diskstore.Copy
+		seed.State, source.State, source.Info.Bases = core.CopyInconsistent, core.CopyUpToDate, storage.Bases{{Target: "vda"}}
+		source.Info.Hello, source.Info.Until = new(wire.Hello), time.Now()
+		change(&seed, &source)
+		if got := (&plan{copies: []diskstore.Copy{source}}).flattenedInVain(seed); got != (name == "") {
+			t.Errorf("%q: got %t", name, got)
 		}
 	}
 }

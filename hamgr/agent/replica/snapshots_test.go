@@ -80,6 +80,10 @@ func TestSnapshotOfAGuestThatIsOffEndsBeforeItsDisksChange(t *testing.T) {
 			return errors.Join(err, d.Close())
 		},
 		"a boot": func(c *site) error { return c.moveStale(c.guest(), c.node.Disks().CopyDir(g1, 8)) },
+		"a flattening": func(c *site) error {
+			_, _, _ = c.openToFlatten(c.guest()) // It refuses this copy, which has no overlays.
+			return nil
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := offSite(t)

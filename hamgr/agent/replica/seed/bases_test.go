@@ -3,6 +3,7 @@ package seed
 import (
 	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -64,5 +65,12 @@ func TestSeedAsksForTheSpaceOfABaseToo(t *testing.T) {
 	check.Must(t, errors.Join(err, far.Close()))
 	if got := hello.Disks; got[0].Allocated >= mib || got[1].Allocated != mib || check.Receive(t, greeted, "the greeting ends") == nil {
 		t.Errorf("got %+v, want the size of the raw file, and the primary's size for the overlay", got)
+	}
+	if want := hello.Disks[0].Allocated + mib; s.total != want {
+		t.Errorf("got a total of %d bytes, want %d", s.total, want)
+	}
+	check.Must(t, os.Remove(s.disks.Path(0)))
+	if err := s.greet(); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v without the file, want %v", err, os.ErrNotExist)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -62,15 +63,24 @@ func TestLocalSeedEqualsItsSource(t *testing.T) {
 	}
 }
 
-type unreadableBase struct{}
+type unreadableBase struct{ err error }
 
-func (unreadableBase) ReadAt([]byte, int64) (int, error) { return 0, iotest.ErrTimeout }
+func (b unreadableBase) ReadAt([]byte, int64) (int, error) { return 0, b.err }
+
+func TestLocalSeedReportsAFailedDevice(t *testing.T) {
+	c, err := copyOf(t, jobOverBase(t).Sender, func(c *localCopy) {
+		c.base = unreadableBase{&os.PathError{Op: "read", Path: c.disks.Path(1), Err: syscall.EIO}}
+	})
+	if failure := c.node.Storage.Failed(c.disks.Path(1)); !errors.Is(err, syscall.EIO) || failure == nil {
+		t.Errorf("got %v and the storage's failure %v, want an I/O error in both", err, failure)
+	}
+}
 
 func TestFailedLocalSeedClaimsNoCommit(t *testing.T) {
 	for want, prepare := range map[string]func(*localCopy){
 		node.ErrBaseLost.Error():        func(*localCopy) {},
 		context.Canceled.Error():        func(c *localCopy) { c.cancel() },
-		iotest.ErrTimeout.Error():       func(c *localCopy) { c.base = unreadableBase{} },
+		iotest.ErrTimeout.Error():       func(c *localCopy) { c.base = unreadableBase{iotest.ErrTimeout} },
 		storage.ErrReplicaEnded.Error(): func(c *localCopy) { check.Must(t, c.disks.Freeze(0)) },
 		"not wanted":                    func(c *localCopy) { c.progress = errors.New("not wanted") },
 		"broken source":                 func(c *localCopy) { c.disks.Fail(errors.New("broken source")) },
