@@ -126,7 +126,7 @@ func TestGuestReturnsToItsPool(t *testing.T) {
 	if !strings.Contains(disks, "rm "+orphan) || strings.Contains(disks, "FOREIGN") {
 		t.Errorf("got this from hamgr disks, want it to offer only %s for removal:\n%s", orphan, disks)
 	}
-	awaitOn(t, b, "h1", "hamgr status | grep -q LEFTOVER")
+	awaitOn(t, b, "h1", "hamgr status | grep -q '"+p.Primary+" holds unused disks of g1 .*(1 MiB'")
 }
 
 func TestPoolFaults(t *testing.T) {
