@@ -267,6 +267,7 @@ func TestRoundTripCopiesNothing(t *testing.T) {
 	wantText(t, "hamgr unprotect", tell(t, b, "h1", "unprotect", "g1"), ownQcow2)
 	onHost(t, b, "h1", runsFrom(ownQcow2))
 	wantBootFrom(t, r, "h1", ownQcow2)
+	nothingLeft(t, b, "h1", "find "+filepath.Dir(ownQcow2)+" "+DiskDir+" -name '*vda*' -not -path "+ownQcow2)
 }
 
 // returnToOverlay takes g1 to h2, where it completes a load, and back. It has no backup host then, so its merge begins
