@@ -170,7 +170,9 @@ func (h *Host) removeSeedsOf(source diskstore.Copy, copies []diskstore.Copy) {
 			h.work.Go(func() {
 				if err := h.removeUnused(c); err != nil {
 					h.node.Log.Warn("keeping a seed of the booted replica", "domain", c.Domain, "dir", c.Dir, "cause", err)
+					return
 				}
+				h.node.Log.Info("deleted a seed of the booted replica", "domain", c.Domain, "dir", c.Dir)
 			})
 		}
 	}

@@ -222,14 +222,14 @@ func TestOnlyAGuestThatRunsAloneElsewhereIsFlattened(t *testing.T) {
 	}
 }
 
-// laggingCluster returns an empty state for its first reads.
+// laggingCluster returns an empty state for its first read.
 type laggingCluster struct {
 	node.Cluster
-	reads *atomic.Int32
+	wasRead *atomic.Bool
 }
 
 func (c laggingCluster) State() core.State {
-	if c.reads.Add(1) <= 3 {
+	if !c.wasRead.Swap(true) {
 		return core.State{}
 	}
 	return c.Cluster.State()
@@ -237,7 +237,7 @@ func (c laggingCluster) State() core.State {
 
 func TestFlatteningWaitsForTheStateOfItsRequest(t *testing.T) {
 	c := newMovingSite(t)
-	c.node.Cluster = laggingCluster{c.node.Cluster, new(atomic.Int32)}
+	c.node.Cluster = laggingCluster{c.node.Cluster, new(atomic.Bool)}
 	if log := c.flattenAll(); !strings.Contains(log, "flattened the replica") {
 		t.Errorf("got the log %q, want a finished copy", log)
 	}
@@ -388,8 +388,8 @@ func TestBootOfAStaleReplicaDeletesOnlyItsUnusedSeed(t *testing.T) {
 			})
 			wantExists(t, user != "", filepath.Join(own, "vda.raw"))
 			wantExists(t, true, d.Path(0))
-			if strings.Contains(log, "keeping a seed") != (user != "") {
-				t.Errorf("got the log %q, want a warning only if the seed is kept", log)
+			if strings.Contains(log, "keeping a seed") != (user != "") || strings.Contains(log, "deleted a seed") != (user == "") {
+				t.Errorf("got the log %q, want it to say whether the seed is kept", log)
 			}
 		})
 	}
