@@ -66,8 +66,8 @@ func TestSeedAsksForTheSpaceOfABaseToo(t *testing.T) {
 	if got := hello.Disks; got[0].Allocated >= mib || got[1].Allocated != mib || check.Receive(t, greeted, "the greeting ends") == nil {
 		t.Errorf("got %+v, want the size of the raw file, and the primary's size for the overlay", got)
 	}
-	if want := hello.Disks[0].Allocated + mib; s.total != want {
-		t.Errorf("got a total of %d bytes, want %d", s.total, want)
+	if want := hello.Disks[0].Allocated + mib; s.total != want || s.hello.Disks[0].Allocated != mib {
+		t.Errorf("got a total of %d bytes and the session's disks %+v, want %d and no change", s.total, s.hello.Disks, want)
 	}
 	check.Must(t, os.Remove(s.disks.Path(0)))
 	if err := s.greet(); !errors.Is(err, os.ErrNotExist) {

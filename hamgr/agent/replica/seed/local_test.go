@@ -124,19 +124,3 @@ func TestLocalSeedIsFlushedBeforeItClaimsACommit(t *testing.T) {
 		t.Errorf("got %v and a seed at %v, want a broken one without a commit", err, commit)
 	}
 }
-
-func TestSeedNeedsTheSpaceOfItsSource(t *testing.T) {
-	s := newSite(t, t.TempDir())
-	if got, err := WithUsage(s.hello.Disks, s.replica); err != nil || got[0].Allocated == 0 || s.hello.Disks[0].Allocated != 0 {
-		t.Errorf("got %+v and %v, want a copy of the disks with their usage", got, err)
-	}
-	check.Must(t, os.Remove(s.replica.Path(0)))
-	if _, err := WithUsage(s.hello.Disks, s.replica); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("got %v for a missing file, want %v", err, os.ErrNotExist)
-	}
-
-	overlay := jobOverBase(t)
-	if got, err := WithUsage(overlay.hello.Disks, overlay.disks); err != nil || got[0].Allocated >= mib || got[1].Allocated != mib {
-		t.Errorf("got %+v and %v, want only the overlay to count its base", got, err)
-	}
-}
