@@ -68,7 +68,7 @@ func (f *fate) guestDelays(watched period) (periods []period) {
 			continue
 		}
 		if d := f.evidence.Delay(gap.from, gap.until); d.Excused() > 0 {
-			periods = append(periods, period{d.From, d.From.Add(d.Excused())})
+			periods, f.waited = append(periods, period{d.From, d.From.Add(d.Excused())}), f.waited+d.Waited
 			f.Delays = append(f.Delays, fmt.Sprintf("was silent for %d ms: %s", gap.length().Milliseconds(), d.Describe(gap.from)))
 		}
 	}

@@ -12,18 +12,22 @@ import (
 )
 
 // A run is starved if something outside the test takes CPU time that the lab needs. Its timings then say nothing about
-// hamgr, whether they are good or bad. The lab's own load never counts, because hamgr could excuse itself with it.
+// hamgr, whether they are good or bad. The lab's own load counts only if a limit was exceeded while a silent guest's vCPU
+// had no core. hamgr could cause that load, but a starved run never passes, so it would still fail each repeat.
 
 const (
 	cpuPeriod    = 5 * time.Second
 	busyShare    = 0.9     // of the machine's time; below that, nothing had to wait for long
 	starvedShare = 1.0 / 3 // of the machine's time
+	starvedVCPU  = 2 * time.Second
 
 	ticksPerSecond = 100      // the unit of the times in /proc/PID/stat
 	kernelThread   = 0x200000 // PF_KTHREAD
 )
 
-func (v *verdict) starved() bool { return v.CPUTaken >= starvedShare }
+func (v *verdict) starved() bool {
+	return v.CPUTaken >= starvedShare || v.any(func(f *fate) bool { return f.harmless > 0 && f.waited >= starvedVCPU })
+}
 
 // provedSafe reports whether discarding the run cannot hide a violation of safety. Every such check must have been made
 // and passed. A run that ends before its first fault has only those of judgePreparation.

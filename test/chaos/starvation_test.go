@@ -37,6 +37,8 @@ func TestStarvedRunsAreRepeatedUnlessUnsafe(t *testing.T) {
 		"a long outage":              {run(fed, slow), 2, 1, false},
 		"a starved pass":             {run(starved, fate{}), 2, 2, true},
 		"a starved outage":           {run(starved, slow), 2, 2, true},
+		"an outage without a core":   {run(fed, fate{Count: 1, harmless: 1, waited: starvedVCPU}), 2, 2, true},
+		"a pass without a core":      {run(fed, fate{waited: starvedVCPU}), 2, 1, true},
 		"no repeats":                 {run(starved, slow), 0, 1, false},
 		"a missed fault":             {run(starved, fate{Unjudged: []string{faultGap + "missed", ledgerWasReset}}), 2, 2, true},
 		"a failed preparation":       {unprepared, 2, 2, true},

@@ -59,6 +59,7 @@ type fate struct {
 
 	Delays   []string           `json:"guest_delays,omitempty"` // the silences that the guest has caused in part
 	evidence slowguest.Evidence // for Delays
+	waited   time.Duration      // by its vCPU for a core, during those
 
 	Twin *twinReport `json:"twin,omitempty"` // nil if it had none
 
@@ -253,7 +254,7 @@ func (v *verdict) line() string {
 		}
 	}
 	if v.starved() {
-		ends = append(ends, fmt.Sprintf("STARVED: other programs took up to %.0f%% of the CPU time", 100*v.CPUTaken))
+		ends = append(ends, fmt.Sprintf("STARVED (other programs took up to %.0f%% of the CPU time)", 100*v.CPUTaken))
 	}
 	for _, d := range v.Departures {
 		faults = append(faults, d.String())
