@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -172,14 +171,13 @@ func (a *Agent) relocate(ctx context.Context, job *moveJob) error {
 	return nil
 }
 
-// flattenReplica has the host of a guest's stale replica copy that to raw files, if the move will retire images there.
+// flattenReplica has the host of a guest's stale replica copy that to new raw files, if the move makes that necessary.
 // The result waits for as long as that copy advances, because the next session would have to compare all data without
 // it. The job shows that as further work on its first disk.
 func (a *Agent) flattenReplica(ctx context.Context, job *moveJob) (await func()) {
 	s := a.node.Cluster.State()
 	p := s.Protections[job.Guest]
-	onKeeper := func(o core.Origin) bool { return o.Host == p.Keeper && !o.Retired }
-	if p.Keeper == "" || !slices.ContainsFunc(slices.Collect(maps.Values(p.Origins)), onKeeper) {
+	if p.Keeper == "" {
 		return func() {}
 	}
 	all, _ := image.Pools(ctx, a.node.Libvirt) // Without them, a new replica would go to disk_dir too.

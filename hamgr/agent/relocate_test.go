@@ -129,22 +129,18 @@ func TestMoveWaitsWhileTheReplicaIsFlattened(t *testing.T) {
 	libvirt, err := virt.Open(t.Context(), "test:///default")
 	check.Must(t, err)
 	defer libvirt.Close()
-	onKeeper := core.Origin{Host: "h2"}
 	slow := func(polls int) (uint64, error) { time.Sleep(40 * time.Second); return uint64(400 - 100*polls), nil }
 	for name, c := range map[string]struct {
 		keeper string
-		origin core.Origin
 		answer func(polls int) (uint64, error) // polls is 0 for the start
 		took   time.Duration
 		shown  string
 	}{
-		"no stale replica":       {},
-		"images on a third host": {keeper: "h2", origin: core.Origin{Host: "h3"}},
-		"retired images":         {keeper: "h2", origin: core.Origin{Host: "h2", Retired: true}},
-		"slow progress":          {"h2", onKeeper, slow, 200 * time.Second, "[7/9 7/309 107/309 207/309]"},
-		"no progress":            {"h2", onKeeper, func(int) (uint64, error) { return 5, nil }, flattenPatience, "[7/9 7/14]"},
-		"a refusal":              {"h2", onKeeper, func(int) (uint64, error) { return 0, errors.New("refused") }, 0, "[]"},
-		"the host fails": {"h2", onKeeper, func(polls int) (uint64, error) {
+		"no stale replica": {},
+		"slow progress":    {"h2", slow, 200 * time.Second, "[7/9 7/309 107/309 207/309]"},
+		"no progress":      {"h2", func(int) (uint64, error) { return 5, nil }, flattenPatience, "[7/9 7/14]"},
+		"a refusal":        {"h2", func(int) (uint64, error) { return 0, errors.New("refused") }, 0, "[]"},
+		"the host fails": {"h2", func(polls int) (uint64, error) {
 			return 5, map[int]error{1: errors.New("unreachable")}[polls]
 		}, 0, "[7/9]"},
 	} {
@@ -152,7 +148,7 @@ func TestMoveWaitsWhileTheReplicaIsFlattened(t *testing.T) {
 			cluster := clustertest.New(t, "h1", "h2", "h3")
 			cluster.Protect(core.Order{Domain: "test", UUID: "u", Disks: true}, "h1", "h2")
 			cluster.Do("test", core.Command{Kind: core.GoSolo})
-			cluster.Edit("test", func(p *core.Protection) { p.Keeper, p.Origins = c.keeper, map[string]core.Origin{"vda": c.origin} })
+			cluster.Edit("test", func(p *core.Protection) { p.Keeper = c.keeper })
 			a := newAgent(t)
 			var log strings.Builder
 			a.node.Cluster, a.node.Libvirt, a.node.Log = cluster, libvirt, slog.New(slog.NewTextHandler(&log, nil))

@@ -137,7 +137,7 @@ type Host struct {
 		int64, error,
 	) `route:"POST /v1/agent/domains/{name}/replica/flush?generation"`
 
-	// FlattenReplica returns how many bytes of a guest's stale replica this host still has to copy from overlays to raw
+	// FlattenReplica returns how many bytes of a guest's stale replica this host still has to copy to new raw
 	// files, or 0 if that has ended. With start, it begins that copy. The guest must have no replica in the generation.
 	// The body has the new storage pool of each disk that is moved, by target.
 	FlattenReplica func(ctx context.Context, name string, generation uint64, start bool, pools map[string]string) (

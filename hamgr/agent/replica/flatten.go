@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,8 +19,8 @@ import (
 )
 
 // A move of a guest's disks on another host retires the images below its replica here, so the next replica must be raw.
-// While the primary copies its disks, this host therefore flattens the stale replica: it copies the overlays and their
-// bases to a raw seed. The next session continues that seed from a dirty bitmap, and never lies on a retired image.
+// It may also belong in another pool. While the primary copies its disks, this host therefore flattens the stale replica:
+// it copies the images and their bases to a raw seed, which the next session continues from a dirty bitmap.
 //
 // The stale replica is only read, and stays until the new one has been flushed. The seed has the directory of the
 // generation in which the guest runs without a replica. After any failure, the session compares checksums instead.
@@ -89,21 +90,17 @@ func (s *slot) startFlattening(p core.Protection, pools map[string]string) {
 
 // flatten makes the seed. An error of progress ends it.
 func (h *Host) flatten(ctx context.Context, p core.Protection, pools map[string]string, progress func(left uint64) error) error {
-	from, stored, err := h.openToFlatten(p)
+	from, hello, err := h.openToFlatten(p, pools)
 	if err != nil {
 		return err
 	}
 	defer from.Close()
-	hello := wire.Hello{Seed: true, Domain: p.Domain, UUID: p.UUID, Generation: p.Generation, Session: stored.Session}
-	if hello.Disks, err = seed.WithUsage(stored.Disks, from); err != nil {
+	if hello.Disks, err = seed.WithUsage(hello.Disks, from); err != nil {
 		return err
 	}
 
 	bases := make([]io.ReaderAt, len(hello.Disks))
 	for i, disk := range hello.Disks {
-		if pool, isMoved := pools[disk.Target]; isMoved {
-			hello.Disks[i].Pool = pool
-		}
 		if base, isOverlay := from.Bases().Of(disk.Target); isOverlay {
 			reader, err := h.OpenBase(ctx, base, surveyLimit)
 			if err != nil {
@@ -125,10 +122,11 @@ func (h *Host) flatten(ctx context.Context, p core.Protection, pools map[string]
 	return seed.CopyLocally(ctx, h.node, hello, from, bases, to, progress)
 }
 
-// openToFlatten opens the guest's stale replica, if that has overlays and a dirty bitmap could bring it up to date.
-func (h *Host) openToFlatten(p core.Protection) (*storage.Disks, *wire.Hello, error) {
+// openToFlatten opens the guest's stale replica, if the move ends its use and a dirty bitmap could bring it up to date.
+// hello describes its seed.
+func (h *Host) openToFlatten(p core.Protection, pools map[string]string) (_ *storage.Disks, hello wire.Hello, _ error) {
 	if err := h.node.Releases.CheckReplica(p.UUID); err != nil {
-		return nil, nil, err
+		return nil, hello, err
 	}
 	dirs := h.dirsOf(p.UUID)
 	dirs.Lock()
@@ -136,25 +134,36 @@ func (h *Host) openToFlatten(p core.Protection) (*storage.Disks, *wire.Hello, er
 	h.endSnapshotsOf(p.Domain)
 	c, _, err := h.newestBootable(p)
 	if err != nil {
-		return nil, nil, err
+		return nil, hello, err
 	}
-	if len(c.Info.Bases) == 0 || c.Diverged { // Its seed would not count as diverged.
-		return nil, nil, errors.New("it has no overlays, or has diverged")
-	}
-	if c.DirGeneration >= p.Generation {
-		return nil, nil, errors.New("it is not older than its seed would be")
+	if c.Diverged || c.DirGeneration >= p.Generation { // Its seed would not count as diverged.
+		return nil, hello, errors.New("it has diverged, or is not older than its seed would be")
 	}
 	if err := errors.Join(h.checkPools(c), c.Info.CheckResumable()); err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", c.Dir, err)
+		return nil, hello, fmt.Errorf("%s: %w", c.Dir, err)
 	}
-	disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: c.Info.Hello.Session, Disks: c.Info.Hello.Disks})
-	return disks, c.Info.Hello, err
+
+	stored := c.Info.Hello
+	hello = wire.Hello{Seed: true, Domain: p.Domain, UUID: p.UUID, Generation: p.Generation, Session: stored.Session}
+	for _, disk := range stored.Disks {
+		if pool, isMoved := pools[disk.Target]; isMoved {
+			disk.Pool = pool
+		}
+		hello.Disks = append(hello.Disks, disk)
+	}
+	claim := storage.NewClaim(storage.PrioritySeed, nil)
+	defer claim.Release()
+	if next, err := h.planFor(hello, claim, failedAttempt{}); err != nil || len(c.Info.Bases) == 0 && !next.outplaced(c) {
+		return nil, hello, cmp.Or(err, errors.New("it has no overlays, and stays where it is"))
+	}
+	disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: stored.Session, Disks: stored.Disks})
+	return disks, hello, err
 }
 
-// flattenedInVain reports whether c is the seed of a replica that can stay on its bases, because the move has failed.
+// flattenedInVain reports whether c is the seed of a replica that can stay as it is, because the move has failed.
 func (p *plan) flattenedInVain(c diskstore.Copy) bool {
 	return slices.ContainsFunc(p.copies, func(source diskstore.Copy) bool {
-		return source.Bootable() && len(source.Info.Bases) > 0 && isSeedOf(c, source) && p.liesOn(source)
+		return source.Bootable() && isSeedOf(c, source) && p.liesOn(source) && len(p.movedDisks(source)) == 0
 	})
 }
 

@@ -253,13 +253,12 @@ func TestFlatteningEndsAnIncomingSeed(t *testing.T) {
 	}
 }
 
-func TestOnlyTheSeedOfAUsableOverlayIsPassedOver(t *testing.T) {
+func TestOnlyTheSeedOfAUsableReplicaIsPassedOver(t *testing.T) {
 	for name, change := range map[string]func(seed, source *diskstore.Copy){
-		"":                    func(_, _ *diskstore.Copy) {},
-		"a complete copy":     func(seed, _ *diskstore.Copy) { seed.State = core.CopyUpToDate },
-		"another commit":      func(seed, _ *diskstore.Copy) { seed.Info.Commit.Epoch++ },
-		"a failed source":     func(_, source *diskstore.Copy) { source.State = core.CopyFailed },
-		"a source of its own": func(_, source *diskstore.Copy) { source.Info.Bases = nil },
+		"":                func(_, _ *diskstore.Copy) {},
+		"a complete copy": func(seed, _ *diskstore.Copy) { seed.State = core.CopyUpToDate },
+		"another commit":  func(seed, _ *diskstore.Copy) { seed.Info.Commit.Epoch++ },
+		"a failed source": func(_, source *diskstore.Copy) { source.State = core.CopyFailed },
 	} {
 		var seed, source diskstore.Copy
 		seed.State, source.State, source.Info.Bases = core.CopyInconsistent, core.CopyUpToDate, storage.Bases{{Target: "vda"}}
@@ -392,5 +391,46 @@ func TestBootOfAStaleReplicaDeletesOnlyItsUnusedSeed(t *testing.T) {
 				t.Errorf("got the log %q, want it to say whether the seed is kept", log)
 			}
 		})
+	}
+}
+
+// Each pool is a directory of that name, except "missing". The guest's disk is moved from one to another, and is then in
+// a third if the move has failed.
+func TestRawReplicaFollowsItsDisk(t *testing.T) {
+	for _, m := range []struct {
+		from, to, then, want string
+		resync               protocol.Resync
+	}{
+		{"ssd", "hdd", "hdd", "hdd", protocol.ResyncBitmap},
+		{"", "hdd", "hdd", "hdd", protocol.ResyncBitmap},
+		{"ssd", "missing", "missing", "", protocol.ResyncBitmap},
+		{"ssd", "hdd", "ssd", "ssd", protocol.ResyncBitmap},
+		{"", "hdd", "", "", protocol.ResyncBitmap},
+		{"ssd", "", "", "ssd", protocol.ResyncBitmap},
+		{"", "missing", "missing", "", protocol.ResyncBitmap},
+		{"ssd", "ssd", "hdd", "hdd", protocol.ResyncChecksum},
+	} {
+		c, root := movingSite{ownSite: ownSite{site: emptySite(t, core.ModeRestart, t.TempDir())}}, t.TempDir()
+		c.pools = map[string]string{"vda": m.to}
+		c.Place = func(_ context.Context, _ *node.Node, _ diskstore.Guest, disks []wire.Disk) storage.Pools {
+			if pool := disks[0].Pool; pool != "" && pool != "missing" {
+				must(t, os.MkdirAll(filepath.Join(root, pool), 0o700))
+				return storage.Pools{"vda": filepath.Join(root, pool, "g1"+storage.PoolSuffix)}
+			}
+			return nil
+		}
+		in := func(pool string) []wire.Disk { return []wire.Disk{{Target: "vda", Size: unit, Pool: pool}} }
+		r := c.openSession("b", in(m.from))
+		write(t, r)
+		c.commit(r)
+		c.flush(r)
+		c.endSession(r)
+
+		copied := strings.Contains(c.flattenAll(), "flattened the replica")
+		r = c.openSession("c", in(m.then), staleCommit)
+		got, _, _ := strings.Cut(strings.TrimPrefix(r.disks.Pools()["vda"], root+"/"), "/")
+		if wantCopy := m.to == "hdd" || m.from != "" && m.to == "missing"; got != m.want || r.resync != m.resync || copied != wantCopy {
+			t.Errorf("%+v: got the pool %q and a %s resync; flattened: %v", m, got, r.resync, copied)
+		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 // This file decides where a session or a seed writes, and whether a bootable copy is given up for it. It takes the
 // first of these choices that fits:
 //
-//  1. Continue an existing copy where it is.
+//  1. Continue an existing copy where it is, unless a disk has been moved to another pool.
 //  2. Create a new copy beside the bootable ones, in disk_dir if its pool is too small for both.
 //  3. Wait for the space that is promised to other guests, or that a deletion is about to free.
 //  4. Give up a bootable copy, by a resync in place or by deleting it, unless the source may have a bad sector.
@@ -112,10 +112,37 @@ func (p *plan) freeable(on storage.FileSystem, bootable bool, except string) (by
 	return bytes
 }
 
+// movedDisks returns the pool that a raw copy has recorded for each disk that is in another one now, by target. A disk
+// without a pool does not count, because the primary may only have failed to find it.
+func (p *plan) movedDisks(c diskstore.Copy) map[string]string {
+	former := map[string]string{}
+	for _, d := range p.hello.Disks {
+		if was, err := storage.PoolName(c.Dir, d.Target); err == nil && d.Pool != "" && d.Pool != was && len(c.Info.Bases) == 0 {
+			former[d.Target] = was
+		}
+	}
+	return former
+}
+
+// outplaced reports whether a moved disk would be elsewhere in a new copy, and that copy fits beside c.
+func (p *plan) outplaced(c diskstore.Copy) bool {
+	for target, was := range p.movedDisks(c) {
+		places, fits := p.beside()
+		leaves := cmp.Or(places[target], c.Dir) != p.placesOf(c)[target]
+		if fits && leaves && (was != "" || places[target] != "") { // Without a record, c may be in the right pool.
+			return true
+		}
+	}
+	return false
+}
+
+// mustContinue reports whether c cannot be replaced by a new copy.
+func (p *plan) mustContinue(c diskstore.Copy) bool { return p.hello.Last || c.Dir == p.dir }
+
 // reuses reports whether a copy is to be continued, if the primary allows that.
 func (p *plan) reuses(c diskstore.Copy) bool {
 	switch {
-	case p.hello.Last || c.Dir == p.dir: // A new copy is not possible.
+	case p.mustContinue(c):
 		return true
 	case p.last.unstaged >= maxUnstaged && c.Info.Commit.Session != "":
 		return false

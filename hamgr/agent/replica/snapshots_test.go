@@ -81,7 +81,7 @@ func TestSnapshotOfAGuestThatIsOffEndsBeforeItsDisksChange(t *testing.T) {
 		},
 		"a boot": func(c *site) error { return c.moveStale(c.guest(), c.node.Disks().CopyDir(g1, 8)) },
 		"a flattening": func(c *site) error {
-			_, _, _ = c.openToFlatten(c.guest()) // It refuses this copy, which has no overlays.
+			_, _, _ = c.openToFlatten(c.guest(), nil) // It refuses this copy, which has no overlays.
 			return nil
 		},
 	} {
