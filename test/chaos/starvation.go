@@ -12,8 +12,8 @@ import (
 )
 
 // A run is starved if something outside the test takes CPU time that the lab needs. Its timings then say nothing about
-// hamgr, whether they are good or bad. The lab's own load counts only if a limit was exceeded while a silent guest's vCPU
-// had no core. hamgr could cause that load, but a starved run never passes, so it would still fail each repeat.
+// hamgr, whether they are good or bad. The lab's own load counts only if a guest was silent for too long while its vCPU
+// had no core. A starved run never passes, so hamgr gains nothing by wasting CPU time in each repeat.
 
 const (
 	cpuPeriod    = 5 * time.Second
@@ -26,7 +26,7 @@ const (
 )
 
 func (v *verdict) starved() bool {
-	return v.CPUTaken >= starvedShare || v.any(func(f *fate) bool { return f.harmless > 0 && f.waited >= starvedVCPU })
+	return v.CPUTaken >= starvedShare || v.any(func(f *fate) bool { return f.tooSilent && f.waited >= starvedVCPU })
 }
 
 // provedSafe reports whether discarding the run cannot hide a violation of safety. Every such check must have been made
