@@ -153,8 +153,9 @@ func (h *Host) openToFlatten(p core.Protection, pools map[string]string) (_ *sto
 	}
 	claim := storage.NewClaim(storage.PrioritySeed, nil)
 	defer claim.Release()
-	if next, err := h.planFor(hello, claim, failedAttempt{}); err != nil || len(c.Info.Bases) == 0 && !next.outplaced(c) {
-		return nil, hello, cmp.Or(err, errors.New("it has no overlays, and stays where it is"))
+	next, err := h.planFor(hello, claim, failedAttempt{})
+	if err != nil || isSeedOf(next.current(), c) || len(c.Info.Bases) == 0 && !next.outplaced(c) {
+		return nil, hello, cmp.Or(err, errors.New("it has a seed already, or has no overlays and stays where it is"))
 	}
 	disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: stored.Session, Disks: stored.Disks})
 	return disks, hello, err
@@ -163,7 +164,7 @@ func (h *Host) openToFlatten(p core.Protection, pools map[string]string) (_ *sto
 // flattenedInVain reports whether c is the seed of a replica that can stay as it is, because the move has failed.
 func (p *plan) flattenedInVain(c diskstore.Copy) bool {
 	return slices.ContainsFunc(p.copies, func(source diskstore.Copy) bool {
-		return source.Bootable() && isSeedOf(c, source) && p.liesOn(source) && len(p.movedDisks(source)) == 0
+		return source.Bootable() && isSeedOf(c, source) && p.liesOn(source) && !p.poolChanged(source)
 	})
 }
 

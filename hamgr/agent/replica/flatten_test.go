@@ -403,7 +403,7 @@ func TestRawReplicaFollowsItsDisk(t *testing.T) {
 	}{
 		{"ssd", "hdd", "hdd", "hdd", protocol.ResyncBitmap},
 		{"", "hdd", "hdd", "hdd", protocol.ResyncBitmap},
-		{"ssd", "missing", "missing", "", protocol.ResyncBitmap},
+		{"ssd", "missing", "missing", "ssd", protocol.ResyncBitmap},
 		{"ssd", "hdd", "ssd", "ssd", protocol.ResyncBitmap},
 		{"", "hdd", "", "", protocol.ResyncBitmap},
 		{"ssd", "", "", "ssd", protocol.ResyncBitmap},
@@ -427,9 +427,12 @@ func TestRawReplicaFollowsItsDisk(t *testing.T) {
 		c.endSession(r)
 
 		copied := strings.Contains(c.flattenAll(), "flattened the replica")
+		if log := c.flattenAll(); strings.Contains(log, "flattened the replica") {
+			t.Errorf("%+v: a second move has copied the replica again", m)
+		}
 		r = c.openSession("c", in(m.then), staleCommit)
 		got, _, _ := strings.Cut(strings.TrimPrefix(r.disks.Pools()["vda"], root+"/"), "/")
-		if wantCopy := m.to == "hdd" || m.from != "" && m.to == "missing"; got != m.want || r.resync != m.resync || copied != wantCopy {
+		if got != m.want || r.resync != m.resync || copied != (m.to == "hdd") {
 			t.Errorf("%+v: got the pool %q and a %s resync; flattened: %v", m, got, r.resync, copied)
 		}
 	}

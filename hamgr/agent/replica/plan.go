@@ -112,28 +112,28 @@ func (p *plan) freeable(on storage.FileSystem, bootable bool, except string) (by
 	return bytes
 }
 
-// movedDisks returns the pool that a raw copy has recorded for each disk that is in another one now, by target. A disk
-// without a pool does not count, because the primary may only have failed to find it.
-func (p *plan) movedDisks(c diskstore.Copy) map[string]string {
-	former := map[string]string{}
-	for _, d := range p.hello.Disks {
-		if was, err := storage.PoolName(c.Dir, d.Target); err == nil && d.Pool != "" && d.Pool != was && len(c.Info.Bases) == 0 {
-			former[d.Target] = was
-		}
-	}
-	return former
+// poolChanged reports whether c is raw, and a disk is in another pool than c has recorded. A disk without a pool does
+// not count, because the primary may only have failed to find it.
+func (p *plan) poolChanged(c diskstore.Copy) bool {
+	return len(c.Info.Bases) == 0 && slices.ContainsFunc(p.hello.Disks, func(d wire.Disk) bool {
+		was, err := storage.PoolName(c.Dir, d.Target)
+		return err == nil && d.Pool != "" && d.Pool != was
+	})
 }
 
-// outplaced reports whether a moved disk would be elsewhere in a new copy, and that copy fits beside c.
-func (p *plan) outplaced(c diskstore.Copy) bool {
-	for target, was := range p.movedDisks(c) {
-		places, fits := p.beside()
-		leaves := cmp.Or(places[target], c.Dir) != p.placesOf(c)[target]
-		if fits && leaves && (was != "" || places[target] != "") { // Without a record, c may be in the right pool.
-			return true
-		}
+// outplaced reports whether a pool has changed, and a new copy that is in the right pools fits beside c.
+func (p *plan) outplaced(c diskstore.Copy) (differs bool) {
+	if !p.poolChanged(c) {
+		return false
 	}
-	return false
+	places, fits := p.beside()
+	for target, dir := range p.placesOf(c) {
+		if places[target] == "" && dir != c.Dir { // A pool that is full or slow must not push a disk into disk_dir.
+			return false
+		}
+		differs = differs || cmp.Or(places[target], c.Dir) != dir
+	}
+	return fits && differs
 }
 
 // mustContinue reports whether c cannot be replaced by a new copy.

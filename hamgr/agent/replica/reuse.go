@@ -41,7 +41,7 @@ func (h *Host) reusableCopies(p *plan) (reusable []diskstore.Copy, _ error) {
 		case c.Diverged && differed: // A dirty bitmap does not list the differences, which may be the right data.
 			p.passOver(c, unusable("the copy on %s had differed from the guest's disks, and is kept", h.node.Name))
 		case !p.mustContinue(c) && p.outplaced(c):
-			p.passOver(c, unusable("a disk had been moved to another pool, which the copy on %s was not in", h.node.Name))
+			p.passOver(c, unusable("the copy on %s was not in the pools of the guest's disks", h.node.Name))
 		case !p.reuses(c):
 			p.passOver(c, unusable("%s lacked the space to update its copy, or had failed to do so", h.node.Name))
 		default:
