@@ -67,13 +67,14 @@ func dial(ctx context.Context, host string) (net.Conn, error) {
 func TestJoin(t *testing.T) {
 	first := founded(t, "h1")
 	joined := make(chan string, 10)
+	gate := Gate{Dir: first, Known: map[string]string{"cluster": "test"}, Admit: func(node, _, _ string) error {
+		if node == "h4" {
+			return errors.New("h4 is there already")
+		}
+		return nil
+	}}
 	host := serve(t, first, func(c *tls.Conn) {
-		node, err := Welcome(c, first, map[string]string{"cluster": "test"}, func(node, _, _ string) error {
-			if node == "h4" {
-				return errors.New("h4 is there already")
-			}
-			return nil
-		})
+		node, err := gate.Welcome(c)
 		if err != nil {
 			node = err.Error()
 		}

@@ -195,13 +195,8 @@ const (
 	askLimit   = 2 * time.Second // until the host has said what it wants
 )
 
-// Welcome answers one host that wants to join, and closes the connection. known is what it is told of the cluster. admit
-// tells the cluster the fingerprint of the node's certificate, before the node has it.
-func Welcome(conn net.Conn, dir string, known any, admit func(node, id, certificate string) error) (node string, err error) {
-	return Gate{Dir: dir, Known: known, Admit: admit}.Welcome(conn)
-}
-
-// Gate has the parameters of Welcome, and what a token for several hosts needs.
+// Gate answers the hosts that want to join. Known is what they are told about the cluster. Admit tells the cluster the
+// fingerprint of a node's certificate, before the node receives it.
 type Gate struct {
 	Dir    string
 	Known  any
@@ -213,7 +208,7 @@ type Gate struct {
 	Check func(node, id string, addr netip.Addr) (witness bool, err error)
 }
 
-// Welcome is the function of that name.
+// Welcome answers one host that wants to join, and closes the connection.
 func (g Gate) Welcome(conn net.Conn) (node string, err error) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(askLimit))
