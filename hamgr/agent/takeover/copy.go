@@ -48,11 +48,7 @@ func readCopy(n *node.Node, dir string) (c promotedCopy, promoted bool) {
 
 // previousDefinition returns the definition that the guest had on its previous host, with the disks of the copy.
 func (c promotedCopy) previousDefinition(ctx context.Context) (guestxml.Tree, error) {
-	text, err := virt.UserXML(c.hello.DomainXML)
-	if err != nil {
-		return guestxml.Tree{}, err
-	}
-	t, err := guestxml.ReadTree(text)
+	t, err := virt.UserTree(c.hello.DomainXML)
 	if err != nil {
 		return t, err
 	}

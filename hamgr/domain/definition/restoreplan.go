@@ -122,11 +122,7 @@ func (p *RestorePlan) Differences() []string {
 
 // readRestored parses the definition in a backup, and makes sure that libvirt will see the same guest in it.
 func readRestored(from FromBackup) (guestxml.Tree, error) {
-	text, err := virt.UserXML(from.XML)
-	if err != nil {
-		return guestxml.Tree{}, err
-	}
-	t, err := guestxml.ReadTree(text)
+	t, err := virt.UserTree(from.XML)
 	if err != nil {
 		return t, err
 	}

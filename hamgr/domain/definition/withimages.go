@@ -5,7 +5,6 @@ import (
 
 	"github.com/beevik/etree"
 
-	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
 	"github.com/hamgr/hamgr/hamgr/domain/image"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 )
@@ -15,11 +14,7 @@ import (
 // settings of the disks are preserved, except for direct I/O where a file does not allow it. The files come from a
 // backup, so the guest gets a new VM generation ID.
 func WithImages(xml string, files map[string]string) (string, error) {
-	text, err := virt.UserXML(xml)
-	if err != nil {
-		return "", err
-	}
-	t, err := guestxml.ReadTree(text)
+	t, err := virt.UserTree(xml)
 	if err != nil {
 		return "", err
 	}

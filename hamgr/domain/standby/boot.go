@@ -130,11 +130,7 @@ func installFirmware(ctx context.Context, h *virt.Host, d *libvirtxml.Domain, sp
 // bootTree returns the user's definition of a guest, with the replica's disks and without the media that this host
 // lacks. Its tuning is adapted to this host.
 func bootTree(ctx context.Context, h *virt.Host, spec Spec) (guestxml.Tree, error) {
-	text, err := virt.UserXML(spec.XML)
-	if err != nil {
-		return guestxml.Tree{}, err
-	}
-	t, err := guestxml.ReadTree(text)
+	t, err := virt.UserTree(spec.XML)
 	if err != nil {
 		return t, err
 	}

@@ -20,11 +20,7 @@ import (
 //
 // The restore itself gives the copy its images, its UEFI variables, its TPM state and its generation ID.
 func RestoredCopy(from definition.FromBackup, name string) (to definition.FromBackup, removed []string, err error) {
-	text, err := virt.UserXML(from.XML)
-	if err != nil {
-		return to, nil, err
-	}
-	t, err := guestxml.ReadTree(text)
+	t, err := virt.UserTree(from.XML)
 	if err != nil {
 		return to, nil, err
 	}

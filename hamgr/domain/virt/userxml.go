@@ -97,6 +97,15 @@ func ParseUserXML(xml string) (*libvirtxml.Domain, error) {
 	return guestxml.Parse(text)
 }
 
+// UserTree returns the result of UserXML as a tree that the caller can edit.
+func UserTree(xml string) (guestxml.Tree, error) {
+	text, err := UserXML(xml)
+	if err != nil {
+		return guestxml.Tree{}, err
+	}
+	return guestxml.ReadTree(text)
+}
+
 // OriginalOf copies the parts of a definition that hamgr may change: the memory backing, the CPU, and the name of each
 // interface's tap. It records only tap names that the user chose, as libvirt omits generated ones from migratable XML.
 func OriginalOf(t guestxml.Tree) *etree.Element {
