@@ -13,6 +13,7 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
 	"github.com/hamgr/hamgr/hamgr/agent/primary"
+	"github.com/hamgr/hamgr/hamgr/agent/primary/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/protocol"
 	"github.com/hamgr/hamgr/hamgr/domain/definition"
 	"github.com/hamgr/hamgr/hamgr/domain/snapshot"
@@ -73,7 +74,7 @@ func unblock(ctx context.Context, host *virt.Host, info virt.Info) error {
 	taps := node.Taps(info.NICs)
 	return errors.Join(
 		primary.Free(ctx, host, info.Name), bufferqdisc.Clear(taps), input.Clear(taps),
-		virt.Reconnect(info.UUID), primary.Unmark(ctx, host, info.Name),
+		virt.Reconnect(info.UUID), diskmirror.RemoveBitmaps(ctx, host, info.Name),
 	)
 }
 

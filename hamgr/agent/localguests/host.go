@@ -7,7 +7,8 @@ import (
 	"github.com/hamgr/hamgr/bufferqdisc"
 	"github.com/hamgr/hamgr/bufferqdisc/input"
 	"github.com/hamgr/hamgr/hamgr/agent/node"
-	"github.com/hamgr/hamgr/hamgr/agent/primary"
+	"github.com/hamgr/hamgr/hamgr/agent/primary/bootcheck"
+	"github.com/hamgr/hamgr/hamgr/agent/primary/diskmirror"
 	"github.com/hamgr/hamgr/hamgr/agent/takeover"
 	"github.com/hamgr/hamgr/hamgr/apiv1"
 	"github.com/hamgr/hamgr/hamgr/core"
@@ -164,29 +165,29 @@ func (h realHost) AcknowledgeReplaced(ctx context.Context, name string) error {
 func (h realHost) PruneDiskRecords(keepNames []string) { image.PruneRecords(h.n.Libvirt, keepNames) }
 
 func (h realHost) TrackWrites(ctx context.Context, p core.Protection) {
-	primary.TrackWrites(ctx, h.n, p)
+	diskmirror.TrackWrites(ctx, h.n, p)
 }
 
 func (h realHost) RemoveBitmaps(ctx context.Context, name string) error {
-	return primary.Unmark(ctx, h.n.Libvirt, name)
+	return diskmirror.RemoveBitmaps(ctx, h.n.Libvirt, name)
 }
 
 func (h realHost) DisksChanged(p core.Protection, info virt.Info) bool {
-	return primary.ImagesChanged(h.n, p) || primary.DisksRedefined(h.n, p, info)
+	return diskmirror.ImagesChanged(h.n, p) || diskmirror.DisksRedefined(h.n, p, info)
 }
 
 func (h realHost) SettingsChanged(p core.Protection, info virt.Info) bool {
-	return primary.SettingsChanged(h.n, p, info)
+	return diskmirror.SettingsChanged(h.n, p, info)
 }
 
 func (h realHost) LostFirmware(p core.Protection, info virt.Info) string {
-	return primary.LostFirmware(h.n, p, info)
+	return diskmirror.LostFirmware(h.n, p, info)
 }
 
 func (realHost) MissingBacking(ctx context.Context, path string) (string, error) {
-	return primary.MissingBacking(ctx, path)
+	return bootcheck.MissingBacking(ctx, path)
 }
 
 func (h realHost) WatchImages(p core.Protection, isOff func() bool) error {
-	return primary.WatchImages(h.n, p, isOff)
+	return diskmirror.WatchImages(h.n, p, isOff)
 }

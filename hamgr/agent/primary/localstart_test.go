@@ -44,7 +44,7 @@ func TestEditOfAGuestThatIsOffIsNoticed(t *testing.T) {
 	p, sent := core.Protection{Order: core.Order{UUID: "u"}}, virt.Info{XML: "<domain><memory>1</memory></domain>"}
 	check.Must(t, diskmirror.ObserveOff(nil).WithSettings(sent).Record(n, p.UUID, "first"))
 	for xml, want := range map[string]bool{sent.XML: false, "<domain><memory>2</memory></domain>": true} {
-		if got := SettingsChanged(n, p, virt.Info{XML: xml}); got != want {
+		if got := diskmirror.SettingsChanged(n, p, virt.Info{XML: xml}); got != want {
 			t.Errorf("%s: got changed = %t, want %t", xml, got, want)
 		}
 	}
