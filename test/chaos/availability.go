@@ -55,7 +55,9 @@ func (f *fate) checkAvailability(mode core.Mode, faults []done, from time.Time, 
 	}
 	f.SilenceMS = ms(outcome.Silence)
 	if err := limit.Check(outcome); err != nil && !f.Lost {
-		f.tooSilent = outcome.Silence > limit.Silence
+		if outcome.Silence = 0; limit.Check(outcome) == nil {
+			f.silences++
+		}
 		f.disturbed("%v (the longest silence was from %s to %s)", err,
 			when.from.Format(time.StampMilli), when.until.Format(time.StampMilli))
 	}

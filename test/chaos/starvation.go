@@ -26,7 +26,8 @@ const (
 )
 
 func (v *verdict) starved() bool {
-	return v.CPUTaken >= starvedShare || v.any(func(f *fate) bool { return f.tooSilent && f.waited >= starvedVCPU })
+	unexplained := func(f *fate) bool { return f.Count > f.silences || f.silences > 0 && f.waited < starvedVCPU }
+	return v.CPUTaken >= starvedShare || v.any(func(f *fate) bool { return f.silences > 0 }) && !v.any(unexplained)
 }
 
 // provedSafe reports whether discarding the run cannot hide a violation of safety. Every such check must have been made

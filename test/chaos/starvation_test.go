@@ -20,6 +20,7 @@ func TestStarvedRunsAreRepeatedUnlessUnsafe(t *testing.T) {
 	const fed, starved = 0.3, 0.4
 	var slow, lostWrites fate
 	slow.disturbed("clients got no response for too long")
+	slow.silences++
 	lostWrites.disturbed("clients got no response for too long")
 	lostWrites.broken("its disks lack what it had called written")
 	interrupted, unprepared, damaged := run(starved, fate{}), run(starved, fate{}), run(starved, lostWrites)
@@ -37,8 +38,8 @@ func TestStarvedRunsAreRepeatedUnlessUnsafe(t *testing.T) {
 		"a long outage":              {run(fed, slow), 2, 1, false},
 		"a starved pass":             {run(starved, fate{}), 2, 2, true},
 		"a starved outage":           {run(starved, slow), 2, 2, true},
-		"an outage without a core":   {run(fed, fate{Count: 1, harmless: 1, tooSilent: true, waited: starvedVCPU}), 2, 2, true},
-		"a move without a core":      {run(fed, fate{Count: 1, harmless: 1, waited: starvedVCPU}), 2, 1, false},
+		"an outage without a core":   {run(fed, fate{Count: 1, harmless: 1, silences: 1, waited: starvedVCPU}), 2, 2, true},
+		"a move without a core":      {run(fed, fate{Count: 2, harmless: 2, silences: 1, waited: starvedVCPU}), 2, 1, false},
 		"no repeats":                 {run(starved, slow), 0, 1, false},
 		"a missed fault":             {run(starved, fate{Unjudged: []string{faultGap + "missed", ledgerWasReset}}), 2, 2, true},
 		"a failed preparation":       {unprepared, 2, 2, true},

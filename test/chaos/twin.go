@@ -160,7 +160,7 @@ func (f *fate) compareWithTwin(mode core.Mode, s setup, v *verdict, twinAsks []l
 	if err := c.Check(); errors.Is(err, availability.ErrRebooted) && !f.Lost {
 		f.broken("%v", err)
 	} else if err != nil && !f.Lost {
-		f.tooSilent = true
+		f.silences++
 		f.disturbed("%v", err)
 	}
 }

@@ -53,8 +53,8 @@ type fate struct {
 	Images   int    `json:"checked_images,omitempty"` // that have passed qemu-img check
 
 	SilenceMS     float64   `json:"silence_ms"` // the part of the longest outage that counts against the limit
-	tooSilent     bool      // it has exceeded a limit for its silence
 	harmless      int       // how many of the violations have left the guest undamaged
+	silences      int       // how many of those are only too long a silence
 	watchedUntil  time.Time // the end of the availability check
 	bootedByFault bool      // Booted at that time
 
