@@ -119,6 +119,11 @@ func (h *Host) flatten(ctx context.Context, p core.Protection, pools map[string]
 	if err != nil {
 		return err
 	}
+	for target, pool := range from.Pools() {
+		if len(from.Bases()) == 0 && pool != "" && to.Pools()[target] == "" { // The guest has grown since its stored hello.
+			return fmt.Errorf("%s would leave its pool for disk_dir", target)
+		}
+	}
 	return seed.CopyLocally(ctx, h.node, hello, from, bases, to, progress)
 }
 

@@ -394,8 +394,8 @@ func TestBootOfAStaleReplicaDeletesOnlyItsUnusedSeed(t *testing.T) {
 	}
 }
 
-// Each pool is a directory of that name, except "missing". The guest's disk is moved from one to another, and is then in
-// a third if the move has failed.
+// Each pool is a directory of that name, except "missing", and "small" takes only an empty disk. The guest's disk is moved
+// from one to another, and is then in a third if the move has failed.
 func TestRawReplicaFollowsItsDisk(t *testing.T) {
 	for _, m := range []struct {
 		from, to, then, want string
@@ -408,18 +408,21 @@ func TestRawReplicaFollowsItsDisk(t *testing.T) {
 		{"", "hdd", "", "", protocol.ResyncBitmap},
 		{"ssd", "", "", "ssd", protocol.ResyncBitmap},
 		{"", "missing", "missing", "", protocol.ResyncBitmap},
+		{"ssd", "small", "small", "ssd", protocol.ResyncBitmap},
 		{"ssd", "ssd", "hdd", "hdd", protocol.ResyncChecksum},
 	} {
 		c, root := movingSite{ownSite: ownSite{site: emptySite(t, core.ModeRestart, t.TempDir())}}, t.TempDir()
 		c.pools = map[string]string{"vda": m.to}
 		c.Place = func(_ context.Context, _ *node.Node, _ diskstore.Guest, disks []wire.Disk) storage.Pools {
-			if pool := disks[0].Pool; pool != "" && pool != "missing" {
+			if pool := disks[0].Pool; pool != "" && pool != "missing" && (pool != "small" || disks[0].Allocated == 0) {
 				must(t, os.MkdirAll(filepath.Join(root, pool), 0o700))
 				return storage.Pools{"vda": filepath.Join(root, pool, "g1"+storage.PoolSuffix)}
 			}
 			return nil
 		}
-		in := func(pool string) []wire.Disk { return []wire.Disk{{Target: "vda", Size: unit, Pool: pool}} }
+		in := func(pool string) []wire.Disk {
+			return []wire.Disk{{Target: "vda", Size: unit, Pool: pool}, {Target: "vdb", Size: unit}}
+		}
 		r := c.openSession("b", in(m.from))
 		write(t, r)
 		c.commit(r)
@@ -430,7 +433,9 @@ func TestRawReplicaFollowsItsDisk(t *testing.T) {
 		if log := c.flattenAll(); strings.Contains(log, "flattened the replica") {
 			t.Errorf("%+v: a second move has copied the replica again", m)
 		}
-		r = c.openSession("c", in(m.then), staleCommit)
+		grown := in(m.then)
+		grown[0].Allocated = unit
+		r = c.openSession("c", grown, staleCommit)
 		got, _, _ := strings.Cut(strings.TrimPrefix(r.disks.Pools()["vda"], root+"/"), "/")
 		if got != m.want || r.resync != m.resync || copied != (m.to == "hdd") {
 			t.Errorf("%+v: got the pool %q and a %s resync; flattened: %v", m, got, r.resync, copied)
