@@ -3,14 +3,10 @@ package node
 import (
 	"io"
 	"log/slog"
-	"testing"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must

@@ -19,12 +19,7 @@ import (
 	"github.com/hamgr/hamgr/test/check"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must
 
 // These are two forms of one guest's XML, from libvirt 11. The metadata has an element of virt-install, and hamgr's
 // mark from a move to this host.

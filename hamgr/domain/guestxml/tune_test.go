@@ -7,14 +7,10 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/apiv1"
+	"github.com/hamgr/hamgr/test/check"
 )
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must
 
 // ofSystem returns byVirtInstall with the header that virt-install writes for an operating system.
 func ofSystem(id string) string {

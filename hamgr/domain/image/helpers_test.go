@@ -8,6 +8,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/hamgr/hamgr/internal/storageid"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func domainFromXML(t *testing.T, inner string) *libvirtxml.Domain {
@@ -20,12 +21,7 @@ func domainFromXML(t *testing.T, inner string) *libvirtxml.Domain {
 	return &d
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must
 
 // realTempDir returns a temporary directory under the name that the kernel reports for it.
 func realTempDir(t *testing.T) string {

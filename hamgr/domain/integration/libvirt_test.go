@@ -21,6 +21,7 @@ import (
 	"github.com/hamgr/hamgr/hamgr/domain/standby"
 	"github.com/hamgr/hamgr/hamgr/domain/virt"
 	"github.com/hamgr/hamgr/qmp/colo"
+	"github.com/hamgr/hamgr/test/check"
 	"github.com/hamgr/hamgr/test/lab"
 )
 
@@ -312,9 +313,4 @@ func addSwap(t *testing.T) {
 	})
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/hamgr/hamgr/test/check"
 )
 
 const bootedDisk = `<disk type='file' device='disk'><source file='/x/vda.qcow2'/><target dev='vda'/></disk>`
@@ -20,12 +22,7 @@ func domainFromXML(t *testing.T, inner string) *libvirtxml.Domain {
 	return &d
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must
 
 // fakeSys returns a sysfs tree with the given files.
 func fakeSys(t *testing.T, files map[string]string) string {

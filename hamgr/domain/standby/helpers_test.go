@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/hamgr/hamgr/hamgr/domain/guestxml"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 func treeWith(t *testing.T, devices string) guestxml.Tree {
@@ -15,9 +16,4 @@ func treeWith(t *testing.T, devices string) guestxml.Tree {
 
 const bootedDisk = `<disk type='file' device='disk'><source file='/x/vda.qcow2'/><target dev='vda'/></disk>`
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must

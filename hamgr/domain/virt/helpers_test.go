@@ -1,7 +1,7 @@
 package virt
 
 import (
-	"testing"
+	"github.com/hamgr/hamgr/test/check"
 )
 
 const bootedDisk = `<disk type='file' device='disk'><source file='/x/vda.qcow2'/><target dev='vda'/></disk>`
@@ -11,9 +11,4 @@ func pciDevice(bus string) string {
 		`' slot='0x00' function='0x0'/></source></hostdev>`
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = check.Must
