@@ -219,7 +219,7 @@ func startBusyGuest(t *testing.T, host *virt.Host, from busyImage, seed uint64) 
 	address := filepath.Join(t.TempDir(), "m")
 	text := fmt.Sprintf(busyDomain, lab.BookwormBackports.Emulator(), from.format, from.path, address)
 	check.Must(t, host.WithConnectionUnbounded(func(c *libvirt.Connect) error {
-		d, err := c.DomainCreateXML(text, libvirt.DOMAIN_START_PAUSED) // Its processor has nothing to do.
+		d, err := c.DomainCreateXML(text, 0)
 		if err != nil {
 			return err
 		}
@@ -250,6 +250,10 @@ func (g *busyGuest) startWriting(seed uint64) {
 		defer tick.Stop()
 		var err error
 		for ; err == nil && !stop.Load(); <-tick.C {
+			var status struct{ Running bool }
+			if err = g.monitor.Execute(g.t.Context(), "query-status", nil, &status); !status.Running {
+				continue // A merge needs a pause without writes.
+			}
 			offset := 2*sharedOnly + random.Uint64N(busyDiskSize/8/busyWrite)*busyWrite
 			g.written = append(g.written, offset)
 			err = qemuIO(g.t.Context(), g.monitor, busyDevice, writeCommand("aio_write", offset))
