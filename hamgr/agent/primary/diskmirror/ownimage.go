@@ -21,8 +21,8 @@ import (
 //   - A short one follows a failover or a boot. It delays the replica by at most 5 s.
 //   - A long one follows planned work, or ends a session for that purpose (BeginLateMerge).
 //
-// Each kind is tried once for a QEMU, for one guest of the host at a time, and only if its estimate fits. If the managers
-// end the session of a long one, for example to choose another backup host, the next session continues it.
+// Each kind is tried once for a QEMU, for one guest of the host at a time, and only if its estimate fits. A long one
+// does not count if its session is ended, for example because the managers choose another backup host.
 
 const (
 	// shortMergeLimit leaves 2 s for giving up.
@@ -48,7 +48,7 @@ var estimateReturn, runReturn = image.EstimateReturn, image.Return.Run
 type mergeAttempts struct {
 	sync.Mutex
 	short, long int       // the PID of the QEMU that has had its attempt of each kind
-	lateUntil   time.Time // a session that begins before then begins with a long merge
+	lateUntil   time.Time // a session that begins before then has been given up for a merge
 
 	rest     time.Duration // only the caller of BeginLateMerge uses these
 	restEnds time.Time
@@ -70,14 +70,9 @@ func (t *Tracker) ReturnToOwnImages(ctx context.Context, p core.Protection, gues
 	began, m := time.Now(), &t.merges
 	var late, long, short bool
 	m.update(func() {
-		late = began.Before(m.lateUntil)
+		late, m.lateUntil = began.Before(m.lateUntil), time.Time{}
 		long = late || p.MovedFrom != "" && m.long != guest.PID
 		short, m.short = m.short != guest.PID, guest.PID
-	})
-	defer m.update(func() {
-		if ctx.Err() == nil {
-			m.lateUntil = time.Time{}
-		}
 	})
 	if !long && !short || !image.HasOwnOverlay(t.node.Libvirt, guest) {
 		return false
@@ -85,6 +80,11 @@ func (t *Tracker) ReturnToOwnImages(ctx context.Context, p core.Protection, gues
 	deadline := began.Add(shortMergeLimit)
 	if long {
 		deadline = began.Add(longLimitOf(guest))
+		defer m.update(func() {
+			if ctx.Err() != nil {
+				m.long = 0
+			}
+		})
 	}
 
 	preparing, cancel := context.WithDeadline(ctx, deadline.Add(-mergeOverhead))
@@ -100,8 +100,8 @@ func (t *Tracker) ReturnToOwnImages(ctx context.Context, p core.Protection, gues
 		}
 	}
 
-	if long && !late {
-		m.update(func() { m.long, m.lateUntil = guest.PID, began.Add(lateMergeWait) })
+	if long {
+		m.update(func() { m.long = guest.PID })
 	}
 	limit := max(time.Until(deadline), time.Nanosecond) // 0 would mean none.
 	if err := runReturn(image.Return{Guest: p.Domain, UUID: p.UUID, Limit: limit}, ctx, t.node.Libvirt); err != nil {

@@ -286,30 +286,20 @@ func TestLateMergeFollowsAFailedShortOneUnlessTheManagersRefuse(t *testing.T) {
 	}
 }
 
-// The managers replace the backup host during the first two sessions, and the third one has the time to fail.
-func TestLongMergeOutlivesItsSession(t *testing.T) {
-	for _, late := range []bool{true, false} {
-		t.Run(fmt.Sprint(late), func(t *testing.T) {
-			h, limits := newHome(t), failMerges(t, 0)
-			info, fail := h.protectOnOverlay(), runReturn
-			if !late || !h.beginLateMerge() {
-				h.guest.MovedFrom = "h2"
-			}
-			for session := range 4 {
-				ctx, cancel := context.WithCancel(t.Context())
-				runReturn = func(r image.Return, ctx context.Context, host *virt.Host) error {
-					if session < 2 {
-						cancel()
-					}
-					return fail(r, ctx, host)
-				}
-				h.ReturnToOwnImages(ctx, h.guest, info)
-				cancel()
-			}
-			if len(*limits) != 3 {
-				t.Errorf("got merges with the limits %v, want three", *limits)
-			}
-		})
+func TestLongMergeWhoseSessionEndsDoesNotCount(t *testing.T) {
+	h, limits := newHome(t), failMerges(t, 0)
+	info, fail := h.comeBack(), runReturn
+	h.guest.MovedFrom = "h2"
+	first, end := context.WithCancel(t.Context())
+	runReturn = func(r image.Return, ctx context.Context, host *virt.Host) error {
+		end()
+		return fail(r, ctx, host)
+	}
+	for _, session := range []context.Context{first, t.Context(), t.Context()} {
+		h.ReturnToOwnImages(session, h.guest, info)
+	}
+	if len(*limits) != 2 {
+		t.Errorf("got merges with the limits %v, want two", *limits)
 	}
 }
 
