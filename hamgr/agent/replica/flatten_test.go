@@ -442,3 +442,11 @@ func TestRawReplicaFollowsItsDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadablePoolLabelIsNoChange(t *testing.T) {
+	p := plan{hello: wire.Hello{Disks: []wire.Disk{{Target: "vda", Pool: "ssd"}}}}
+	var c diskstore.Copy
+	if c.Dir = os.DevNull; p.poolChanged(c) {
+		t.Error("got a changed pool, want the copy to stay")
+	}
+}
