@@ -36,6 +36,12 @@ func (c *cluster) check(ctx context.Context) error {
 // addedElsewhere is part of the warning about a data disk that was attached on another host. The model never moves those.
 const addedElsewhere = "although its other images are on this host"
 
+// alarms returns the active alarms that the model does not expect.
+func (c *cluster) alarms(ctx context.Context, host string) ([]apiv1.Alarm, error) {
+	all, err := query[[]apiv1.Alarm](ctx, c, host, "alarm list")
+	return slices.DeleteFunc(all, func(a apiv1.Alarm) bool { return strings.Contains(a.Cause, addedElsewhere) }), err
+}
+
 // checkHealth fails if the status shows a problem, or an alarm has not ended.
 func (c *cluster) checkHealth(ctx context.Context) error {
 	status, err := c.checkPlacement(ctx)
@@ -46,8 +52,7 @@ func (c *cluster) checkHealth(ctx context.Context) error {
 	if health, _ := status.Health(""); !health.OK || len(status.Nodes) != c.nodeCount() {
 		return fmt.Errorf("the status of the %d hosts is: %s", len(status.Nodes), health.Text)
 	}
-	alarms, err := query[[]apiv1.Alarm](ctx, c, c.anyHost(), "alarm list")
-	alarms = slices.DeleteFunc(alarms, func(a apiv1.Alarm) bool { return strings.Contains(a.Cause, addedElsewhere) })
+	alarms, err := c.alarms(ctx, c.anyHost())
 	if len(alarms) > 0 {
 		return fmt.Errorf("alarms are active: %+v", alarms)
 	}

@@ -217,7 +217,7 @@ func (c *cluster) watchAlarms(ctx context.Context, g *guest, off bool) (end func
 		accepted = append(accepted, "hamgr.protection.ended", "hamgr.guest.single-copy")
 	}
 	return keepChecking(ctx, func() error {
-		alarms, _ := query[[]apiv1.Alarm](ctx, c, host, "alarm list") // The checks after the step ask again.
+		alarms, _ := c.alarms(ctx, host) // The checks after the step ask again.
 		if alarms = slices.DeleteFunc(alarms, func(a apiv1.Alarm) bool { return slices.Contains(accepted, a.Type) }); len(alarms) > 0 {
 			return fmt.Errorf("a revert has raised alarms: %+v", alarms)
 		}
