@@ -886,7 +886,7 @@ paths:
           description: The request succeeded.
         default:
           $ref: '#/components/responses/Failure'
-      summary: Returns how many bytes of a guest's stale replica this host still has to copy from overlays to raw files, or 0 if that has ended
+      summary: Returns how many bytes of a guest's stale replica this host still has to copy to new raw files, or 0 if that has ended
       tags:
         - internal
       x-required-role: root
