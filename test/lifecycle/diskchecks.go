@@ -40,7 +40,7 @@ func (c *cluster) checkDefinedDisks(ctx context.Context, g *guest) error {
 }
 
 // searchScript prints FILE:LABEL for each image of a data disk. A file may be deleted during the search.
-const searchScript = `find /var/lib/hamgr/disks ` + imageDir + ` -type f -size -3M \
+const searchScript = `find /var/lib/hamgr/disks ` + imageDir + ` -type f \( -size -3M -o -name 'vd[w-z].own.qcow2' \) \
 -exec grep -aoH 'lifecycle [a-z0-9-]* [0-9]*\.' {} + || true`
 
 // checkKeptDisks fails if the last write to a disk that is not attached exists on no host, or if it exists only in
