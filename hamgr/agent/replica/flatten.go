@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -159,8 +158,13 @@ func (h *Host) openToFlatten(p core.Protection, pools map[string]string) (_ *sto
 	claim := storage.NewClaim(storage.PrioritySeed, nil)
 	defer claim.Release()
 	next, err := h.planFor(hello, claim, failedAttempt{})
-	if err != nil || isSeedOf(next.current(), c) || len(c.Info.Bases) == 0 && !next.outplaced(c) {
-		return nil, hello, cmp.Or(err, errors.New("it has a seed already, or has no overlays and stays where it is"))
+	switch {
+	case err != nil:
+		return nil, hello, err
+	case isSeedOf(next.current(), c):
+		return nil, hello, errors.New("it has a seed already")
+	case len(c.Info.Bases) == 0 && !next.outplaced(c):
+		return nil, hello, errors.New("it has no overlays, and stays where it is")
 	}
 	disks, err := storage.Open(c.Dir, storage.OpenOptions{Session: stored.Session, Disks: stored.Disks})
 	return disks, hello, err

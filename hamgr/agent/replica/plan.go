@@ -113,7 +113,8 @@ func (p *plan) freeable(on storage.FileSystem, bootable bool, except string) (by
 }
 
 // poolChanged reports whether c is raw, and a disk is in another pool than c has recorded. A disk without a pool does
-// not count, because the primary may only have failed to find it.
+// not count, because the primary may only have failed to find it. Nor does an unreadable record, so that no error
+// starts a new copy.
 func (p *plan) poolChanged(c diskstore.Copy) bool {
 	return len(c.Info.Bases) == 0 && slices.ContainsFunc(p.hello.Disks, func(d wire.Disk) bool {
 		was, err := storage.PoolName(c.Dir, d.Target)
